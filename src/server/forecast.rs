@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
+use belay_cluster::clock::Clock;
 use belay_forecast::Forecast;
 use tokio::net::TcpListener;
 use webhook_server::Server;
 
 use self::metrics::Summary;
-use self::pages::Pages;
+use self::pages::{Pages, Site};
 use super::admin::{self, Admin};
 use super::process::on_signal;
 
@@ -29,21 +30,30 @@ const FIRST_RETRY: Duration = Duration::from_secs(15);
 #[derive(Default)]
 struct Results {
     summary: ArcSwap<Summary>,
-    pages: Arc<ArcSwapOption<Pages>>,
+    site: Arc<Site>,
 }
 
 impl Results {
     fn replace(&self, forecasts: &[Forecast]) -> anyhow::Result<()> {
-        self.pages.store(Some(Arc::new(Pages::render(forecasts)?)));
+        self.site
+            .pages
+            .store(Some(Arc::new(Pages::render(forecasts)?)));
+        self.site.failure.store(None);
         self.summary
             .store(Arc::new(self.summary.load().next(forecasts)));
         Ok(())
     }
 
+    fn record_failure(&self, error: &anyhow::Error) {
+        let time = Clock::wall().strftime("%Y-%m-%d %H:%M UTC");
+        let text = format!("The last attempt failed at {time}: {error:#}");
+        self.site.failure.store(Some(Arc::new(text)));
+    }
+
     fn admin(self: Arc<Self>) -> Admin {
-        let pages = Arc::clone(&self.pages);
+        let site = Arc::clone(&self.site);
         let has_result = move || {
-            if pages.load().is_some() {
+            if site.pages.load().is_some() {
                 Ok(())
             } else {
                 Err(pages::NO_RESULT.to_owned())
@@ -74,7 +84,7 @@ pub(crate) async fn run(
     );
     let results = Arc::new(Results::default());
     let page_server =
-        Server::http(pages::router(Arc::clone(&results.pages))).options(admin::options());
+        Server::http(pages::router(Arc::clone(&results.site))).options(admin::options());
     let page_server = tokio::spawn(page_server.serve(page, stop.clone()));
     let admin_server = tokio::spawn(admin::serve(
         metrics,
@@ -127,6 +137,7 @@ async fn repeat(
                 interval
             }
             Err(error) => {
+                results.record_failure(&error);
                 let delay = retry.min(interval);
                 tracing::warn!(error = format!("{error:#}"), retry_in = ?delay, "forecast failed; the metrics are unchanged");
                 retry = delay.saturating_mul(2);

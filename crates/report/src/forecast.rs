@@ -2,37 +2,24 @@
 
 pub(crate) mod findings;
 mod github;
+pub(crate) mod handovers;
 mod markdown;
 #[cfg(test)]
 pub(crate) mod sample;
+mod screen;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
-
-use belay_forecast::{Finding, Forecast, NodeForecast, NodeResult, PodForecast, PodOutcome};
+use belay_forecast::{Forecast, NodeForecast, NodeResult, PodForecast, PodOutcome};
 
 use crate::page::{Page, Row, Tone};
 use crate::words;
-use findings::Detail;
+use findings::{Detail, Entry};
 pub use github::github_annotations;
 pub use markdown::markdown;
+pub use screen::write_screen;
 use summary::{duration, optional_duration};
-
-/// Writes a summary in which similar findings are collapsed.
-pub fn write_screen(page: &mut Page, forecast: &Forecast) {
-    write_findings(page, forecast, Detail::Collapsed);
-    write_assumptions(page, forecast);
-    if let Some(hint) = summary::drain_hint(forecast) {
-        page.paragraph(0, hint);
-    }
-    page.paragraph(
-        0,
-        "Use -o wide for every finding, fix and pod, or -o html for a timeline.",
-    );
-    write_commands(page, forecast);
-}
 
 /// Writes the forecast of `belay drain`. Only warnings are collapsed, because a confirmation accepts what is shown.
 pub fn write_for_drain(page: &mut Page, forecast: &Forecast) {
@@ -43,50 +30,16 @@ pub fn write_for_drain(page: &mut Page, forecast: &Forecast) {
     }
 }
 
-fn has_commands(finding: &Finding) -> bool {
-    finding.commands().next().is_some()
-}
-
-/// Writes each command once. The fixes that start with the same comments share them.
-fn write_commands(page: &mut Page, forecast: &Forecast) {
-    let fixes = forecast
-        .open_findings()
-        .filter(|finding| has_commands(finding));
-    let groups = words::grouped(fixes, |finding| {
-        finding
-            .fix
-            .lines()
-            .take_while(|line| line.starts_with('#'))
-            .collect::<Vec<_>>()
-    });
-    let mut written = HashSet::new();
-    for (position, (comments, findings)) in groups.into_iter().enumerate() {
-        page.gap();
-        if position == 0 {
-            page.heading("Commands", "");
-        }
-        let lines = findings
-            .iter()
-            .flat_map(|finding| finding.fix.lines().skip(comments.len()));
-        for line in comments
-            .iter()
-            .copied()
-            .chain(lines.filter(|line| written.insert(*line)))
-        {
-            page.verbatim(2, line);
-        }
-    }
-}
-
 /// Writes every finding, and one row per node and per pod.
 pub fn write_wide(page: &mut Page, forecast: &Forecast) {
     write_findings(page, forecast, Detail::Full);
     write_nodes(page, forecast);
     write_pods(page, forecast);
     write_assumptions(page, forecast);
+    write_opt_ins(page, forecast);
 }
 
-fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
+fn write_verdict(page: &mut Page, forecast: &Forecast) {
     let result = format!("{:?}", forecast.result);
     page.verdict_paragraph(
         "Forecast:",
@@ -94,49 +47,74 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         summary::tone(forecast),
         &format!(". {}", summary::headline(forecast)),
     );
-    let (other_client, warnings) = summary::warnings(forecast);
+    let (other_client, _) = summary::warnings(forecast);
     for line in other_client
         .into_iter()
         .chain(summary::manifests(forecast))
         .chain([summary::overview(forecast)])
+        .chain(handovers::advice(forecast))
     {
         page.paragraph(0, &line);
     }
-    if let Some(line) = summary::preventable(forecast) {
-        page.verbatim(0, &line);
-    }
+}
+
+/// Writes the verdict, each finding with its explanation and its fix, and the warnings.
+fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
+    write_verdict(page, forecast);
     for section in findings::sections(forecast, detail) {
         page.gap();
         page.heading(section.title, "");
-        for entry in section.entries {
+        for entry in &section.entries {
             page.bullet(&entry.title);
-            if !entry.message.is_empty() {
-                page.paragraph(4, &entry.message);
-            }
-            if let Some(dependents) = &entry.dependents {
-                page.paragraph(4, dependents);
-            }
-            let Some(finding) = entry.finding.filter(|_| !entry.fix.is_empty()) else {
-                continue;
-            };
-            if detail == Detail::Collapsed && has_commands(finding) {
-                page.line(4, "Fix: see Commands at the end.");
-                continue;
-            }
-            page.line(
-                4,
-                if finding.fix_verified {
-                    "Fix (verified):"
-                } else {
-                    "Fix:"
-                },
-            );
-            for line in entry.fix {
-                page.verbatim(6, line);
-            }
+            write_explanation(page, entry);
+            write_fix(page, entry);
         }
     }
+    write_warnings(page, forecast);
+}
+
+fn write_explanation(page: &mut Page, entry: &Entry<'_>) {
+    if !entry.message.is_empty() {
+        page.paragraph(4, &entry.message);
+    }
+    if let Some(dependents) = &entry.dependents {
+        page.paragraph(4, dependents);
+    }
+}
+
+fn write_fix(page: &mut Page, entry: &Entry<'_>) {
+    if entry.fix.is_empty() {
+        return;
+    }
+    let is_verified = entry.finding.is_some_and(|finding| finding.fix_verified);
+    page.line(
+        4,
+        if is_verified {
+            "Fix (verified):"
+        } else {
+            "Fix:"
+        },
+    );
+    for line in &entry.fix {
+        page.verbatim(6, line);
+    }
+}
+
+fn write_warnings(page: &mut Page, forecast: &Forecast) {
+    let (_, warnings) = summary::warnings(forecast);
     words::warnings(page, &warnings);
+}
+
+fn write_opt_ins(page: &mut Page, forecast: &Forecast) {
+    let lines = handovers::opt_ins(forecast);
+    if lines.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading(handovers::OPT_IN_TITLE, "");
+    for line in &lines {
+        page.verbatim(2, line);
+    }
 }
 
 fn write_assumptions(page: &mut Page, forecast: &Forecast) {

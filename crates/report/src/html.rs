@@ -24,7 +24,7 @@ use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use crate::overview::{self, Finding, Headline, Outlook};
 use stage::NodeStates;
 
-pub use forecast::{forecast_index, forecast_page};
+pub use forecast::{StartPage, forecast_page};
 
 /// The maximum number of rows in the table of steps.
 const MAX_LISTED_STEPS: usize = 12;

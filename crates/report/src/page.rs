@@ -160,6 +160,11 @@ impl Page {
         self.prose("  - ", text, None);
     }
 
+    /// Writes a list item that is wrapped only if the terminal is too narrow for it.
+    pub fn bullet_line(&mut self, text: &str) {
+        self.hanging("  - ", text, None, self.width);
+    }
+
     /// Writes a line in the error color.
     pub fn problem(&mut self, text: &str) {
         self.wrapped(0, text, Some(Tone::Bad));
@@ -238,17 +243,16 @@ impl Page {
         }
     }
 
-    /// Writes text after `prefix`, and indents its other lines by the width of the prefix.
     fn prose(&mut self, prefix: &str, text: &str, tone: Option<Tone>) {
+        let width = self.width.map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH));
+        self.hanging(prefix, text, tone, Some(width));
+    }
+
+    /// Writes text after `prefix`, and indents its other lines by the width of the prefix.
+    fn hanging(&mut self, prefix: &str, text: &str, tone: Option<Tone>, width: Option<usize>) {
         let indent = columns(prefix);
-        let max_width = self
-            .width
-            .map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH))
-            .saturating_sub(indent);
-        for (index, line) in wrap(&escape_invisible(text), Some(max_width))
-            .iter()
-            .enumerate()
-        {
+        let max_width = width.map(|width| width.saturating_sub(indent));
+        for (index, line) in wrap(&escape_invisible(text), max_width).iter().enumerate() {
             let (prefix, line) = (
                 if index == 0 { prefix } else { "" },
                 self.painted(line, tone),

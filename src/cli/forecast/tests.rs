@@ -279,7 +279,7 @@ async fn documented_output_is_up_to_date() {
     // The page, the flags, and whether the page shows the fixes.
     let table = [
         ("README.md", "--evictor eks", false),
-        ("docs/getting-started/quickstart.md", "--all", true),
+        ("docs/getting-started/quickstart.md", "--all", false),
         (
             "docs/guides/cluster-upgrade.md",
             "--node-pool general --evictor eks",
@@ -307,25 +307,14 @@ async fn documented_output_is_up_to_date() {
     }
 }
 
-/// Keeps the verdict and the findings, and replaces the text of each fix with an ellipsis.
+/// Keeps the verdict and the list of findings.
 fn excerpt(output: &str) -> String {
-    let sections = output
+    let sections: Vec<&str> = output
         .split("\n\n")
-        .filter(|text| text.starts_with("Forecast:") || text.contains("    Fix"));
-    let text = sections.collect::<Vec<_>>().join("\n\n");
-    let lines = text.lines().filter(|line| !line.starts_with("      "));
-    lines
-        .flat_map(|line| {
-            [
-                line,
-                if line.starts_with("    Fix") {
-                    " …\n"
-                } else {
-                    "\n"
-                },
-            ]
-        })
-        .collect()
+        .take_while(|text| text.starts_with("Forecast:") || text.contains("\n  - "))
+        .filter(|text| !text.starts_with("Warnings"))
+        .collect();
+    sections.join("\n\n") + "\n…\n"
 }
 
 #[test]

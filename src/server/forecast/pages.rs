@@ -10,7 +10,8 @@ use axum::body::Bytes;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use belay_forecast::{Forecast, SavedBaseline};
-use belay_report::html::{forecast_index, forecast_page};
+use belay_report::html::{StartPage, forecast_page};
+use belay_report::page::escape_invisible;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri, header};
 
@@ -19,14 +20,26 @@ pub(super) const NO_RESULT: &str = "no forecast has completed yet; if this persi
 const HTML: &str = "text/html; charset=utf-8";
 const JSON: &str = "application/json";
 
-/// The content type and the body for each path.
-pub(super) struct Pages(BTreeMap<String, (&'static str, Bytes)>);
+/// What the listener of the pages serves.
+#[derive(Default)]
+pub(super) struct Site {
+    /// The results of the last complete run.
+    pub(super) pages: ArcSwapOption<Pages>,
+    /// The time and the error of the latest run, if it failed.
+    pub(super) failure: ArcSwapOption<String>,
+}
+
+pub(super) struct Pages {
+    start: StartPage,
+    /// The content type and the body for each other path.
+    files: BTreeMap<String, (&'static str, Bytes)>,
+}
 
 impl Pages {
     pub(super) fn render(forecasts: &[Forecast]) -> anyhow::Result<Self> {
-        let mut pages = BTreeMap::new();
+        let mut files = BTreeMap::new();
         let mut add = |path: String, content_type, body: String| {
-            pages.insert(
+            files.insert(
                 path,
                 (
                     content_type,
@@ -48,19 +61,20 @@ impl Pages {
             JSON,
             serde_json::to_string_pretty(&SavedBaseline::new(forecasts))?,
         );
-        add("/".to_owned(), HTML, forecast_index(forecasts)?);
-        Ok(Self(pages))
+        Ok(Self {
+            start: StartPage::new(forecasts),
+            files,
+        })
     }
 }
 
-pub(super) fn router(pages: Arc<ArcSwapOption<Pages>>) -> Router {
-    let handler = move |uri: Uri, headers: HeaderMap| {
-        std::future::ready(respond(pages.load().as_deref(), &uri, &headers))
-    };
+pub(super) fn router(site: Arc<Site>) -> Router {
+    let handler =
+        move |uri: Uri, headers: HeaderMap| std::future::ready(respond(&site, &uri, &headers));
     Router::new().fallback_service(get(handler))
 }
 
-fn respond(pages: Option<&Pages>, uri: &Uri, headers: &HeaderMap) -> Response {
+fn respond(site: &Site, uri: &Uri, headers: &HeaderMap) -> Response {
     let host = headers
         .get(header::HOST)
         .and_then(|host| Authority::try_from(host.as_bytes()).ok());
@@ -71,23 +85,48 @@ fn respond(pages: Option<&Pages>, uri: &Uri, headers: &HeaderMap) -> Response {
         )
             .into_response();
     }
-    let Some(Pages(pages)) = pages else {
-        return (StatusCode::SERVICE_UNAVAILABLE, format!("{NO_RESULT}\n")).into_response();
+
+    let failure = site.failure.load_full();
+    let failure = failure.as_deref().map(String::as_str);
+    let Some(pages) = site.pages.load_full() else {
+        let text = match failure {
+            Some(failure) => format!(
+                "No forecast has completed yet. {}\n",
+                escape_invisible(failure)
+            ),
+            None => format!("{NO_RESULT}\n"),
+        };
+        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
-    let Some((content_type, body)) = pages.get(uri.path()) else {
-        let paths: Vec<&str> = pages.keys().map(String::as_str).collect();
+
+    if uri.path() == "/" {
+        return match pages.start.render(failure) {
+            Ok(page) => uncached(HTML, page.into()),
+            Err(error) => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("cannot render the page: {error}\n"),
+            )
+                .into_response(),
+        };
+    }
+    let Some((content_type, body)) = pages.files.get(uri.path()) else {
+        let paths: Vec<&str> = pages.files.keys().map(String::as_str).collect();
         return (
             StatusCode::NOT_FOUND,
-            format!("not found; the paths are {}\n", paths.join(", ")),
+            format!("not found; the paths are /, {}\n", paths.join(", ")),
         )
             .into_response();
     };
+    uncached(content_type, body.clone())
+}
+
+fn uncached(content_type: &'static str, body: Bytes) -> Response {
     (
         [
-            (header::CONTENT_TYPE, *content_type),
+            (header::CONTENT_TYPE, content_type),
             (header::CACHE_CONTROL, "no-store"),
         ],
-        body.clone(),
+        body,
     )
         .into_response()
 }

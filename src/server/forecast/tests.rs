@@ -32,7 +32,7 @@ async fn get(results: &Results, host: &str, path: &str) -> (u16, String) {
         .header("host", host)
         .body(Body::empty())
         .unwrap();
-    let response = pages::router(Arc::clone(&results.pages))
+    let response = pages::router(Arc::clone(&results.site))
         .oneshot(request)
         .await
         .unwrap();
@@ -206,6 +206,40 @@ async fn baseline_accepts_a_closed_budget_after_a_scale_down() {
     larger[0].findings[0].ready = Some(ReadyPods { fewest: 10, of: 10 });
     forecasts[0].accept(&SavedBaseline::new(&larger).into());
     assert_eq!(samples(&results(&forecasts), "BudgetAllowsNone"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn start_page_shows_the_blockers_and_the_error_until_the_next_result() {
+    let forecasts = served(CLUSTER, "").await.unwrap();
+    let results = Results::default();
+    let fail = async || {
+        let compute = async || Err(anyhow::anyhow!("cannot list <pods>"));
+        let repeating = repeat(&results, Duration::from_secs(100), compute);
+        tokio::time::timeout(Duration::from_secs(1), repeating)
+            .await
+            .unwrap_err();
+    };
+
+    fail().await;
+    let (status, text) = get(&results, "localhost", "/").await;
+    assert!(
+        status == 503 && text.contains("cannot list <pods>"),
+        "{text}"
+    );
+
+    results.replace(&forecasts).unwrap();
+    let page = get(&results, "localhost", "/").await.1;
+    assert!(!page.contains("cannot list"), "{page}");
+
+    fail().await;
+    let page = get(&results, "localhost", "/").await.1;
+    for expected in [
+        "cannot list &lt;pods&gt;",
+        "Blocked nodes: node-2",
+        r#"href="kubectl.html#BudgetAllowsNone-StatefulSet_shop_db""#,
+    ] {
+        assert!(page.contains(expected), "{expected}\n{page}");
+    }
 }
 
 #[tokio::test]

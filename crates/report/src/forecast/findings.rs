@@ -1,24 +1,17 @@
 //! Groups the findings of a forecast into sections and entries.
 
 use belay_core::wording::{MAX_SHOWN, list_at_most, plural};
-use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, duration};
+use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, outage_length};
 
 use crate::words::{abbreviated_list, counted, grouped};
 
 /// The number of workloads that have their own line in the summary.
 const MAX_LISTED: usize = 18;
 
-/// The number of lines for the findings of the summary. Their messages and fixes get those that the titles leave.
-const MAX_LINES: usize = 44;
-
-/// The number of lines that a message and the heading of its fix usually take.
-const MESSAGE_LINES: usize = 4;
-
 /// How many findings get their own entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// One entry for each of the most harmful workloads. The others share entries, and only the first entries have a
-    /// message and a fix.
+    /// One entry for each of the most harmful workloads. The others share entries.
     Collapsed,
     /// All findings, but those with severity `Warning` share one entry per reason.
     CollapsedWarnings,
@@ -37,12 +30,35 @@ pub(crate) struct Entry<'a> {
     pub(crate) title: String,
     /// Empty if the entry consists only of its title.
     pub(crate) message: String,
-    /// The sentence that lists the dependents. Even an entry without a message has it.
+    /// The sentence that lists the dependents.
     pub(crate) dependents: Option<String>,
     /// The lines of the fix.
     pub(crate) fix: Vec<&'a str>,
     /// `None` for a finding that the manifests remove.
     pub(crate) finding: Option<&'a Finding>,
+    /// The entry stands for no other finding.
+    is_single: bool,
+}
+
+impl Entry<'_> {
+    /// Returns the title, followed by the number of dependents and the title of the fix.
+    pub(crate) fn summary(&self) -> String {
+        let title = &self.title;
+        let finding = match self.finding {
+            Some(finding) if self.is_single => finding,
+            _ => return title.clone(),
+        };
+
+        let dependents = match finding.dependents.len() {
+            0 => String::new(),
+            count => format!(", {}", counted(count, "probable dependent")),
+        };
+        match &finding.fix_title {
+            Some(fix) => format!("{title}{dependents}. Fix: {fix}"),
+            None if finding.severity == Severity::Warning => title.clone(),
+            None => format!("{title}{dependents}. No verified fix"),
+        }
+    }
 }
 
 /// Where an entry lists the nodes of its finding.
@@ -103,24 +119,6 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
             .into_iter()
             .map(section)
             .collect();
-    if detail == Detail::Collapsed {
-        let titles: usize = sections
-            .iter()
-            .map(|section| 2 + section.entries.len())
-            .sum();
-        let mut lines = titles;
-        for (position, entry) in sections
-            .iter_mut()
-            .flat_map(|section| &mut section.entries)
-            .enumerate()
-        {
-            lines += MESSAGE_LINES + entry.fix.len().max(MESSAGE_LINES);
-            if lines > MAX_LINES && position >= 2 {
-                entry.message.clear();
-                entry.fix.clear();
-            }
-        }
-    }
     let entries: Vec<_> = forecast
         .removed
         .iter()
@@ -208,6 +206,7 @@ fn collapse<'a>(
                     dependents: None,
                     fix: first.fix.lines().collect(),
                     finding: Some(first),
+                    is_single: false,
                 }
             }
         })
@@ -236,6 +235,7 @@ fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
         dependents: None,
         fix: Vec::new(),
         finding,
+        is_single: false,
     }
 }
 
@@ -300,20 +300,18 @@ fn single(finding: &Finding, place: Nodes, detail: Detail) -> Entry<'_> {
         ),
         fix: fix.lines().collect(),
         finding: Some(finding),
+        is_single: true,
     }
 }
 
 /// Returns how long the workload is down, if it is.
 pub(crate) fn extent(Finding { impact, .. }: &Finding) -> Option<String> {
+    let length = outage_length(impact.seconds, impact.grace_seconds);
     match impact.seconds {
         _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
         0 => None,
-        seconds if impact.times > 1 => Some(format!(
-            "about {}, {} times",
-            duration(seconds),
-            impact.times
-        )),
-        seconds => Some(format!("about {}", duration(seconds))),
+        _ if impact.times > 1 => Some(format!("{length}, {} times", impact.times)),
+        _ => Some(length),
     }
 }
 

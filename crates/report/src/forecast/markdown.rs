@@ -3,7 +3,7 @@
 use belay_forecast::Forecast;
 
 use super::findings::{Detail, Entry, sections};
-use super::summary;
+use super::{handovers, summary};
 use crate::page::escape_invisible;
 use crate::words::counted;
 
@@ -27,14 +27,14 @@ pub fn markdown(forecast: &Forecast) -> String {
         ),
     ];
     blocks.splice(1..1, summary::manifests(forecast));
-    blocks.extend(summary::preventable(forecast).map(|line| text(&line)));
+    blocks.extend(handovers::advice(forecast).map(|line| text(&line)));
     for section in sections(forecast, Detail::Collapsed) {
         blocks.push(format!("### {}", section.title));
         blocks.extend(
             section
                 .entries
                 .iter()
-                .map(|entry| format!("- {}", text(&entry.title))),
+                .map(|entry| format!("- {}", text(&entry.summary()))),
         );
     }
     blocks.push("### Warnings and assumptions".to_owned());
@@ -55,6 +55,14 @@ pub fn markdown(forecast: &Forecast) -> String {
                 .filter(|one| one.finding.is_some())
                 .map(|one| entry(&one)),
         );
+        let opt_ins = handovers::opt_ins(forecast);
+        if !opt_ins.is_empty() {
+            blocks.push(format!(
+                "**{}**\n\n{}",
+                handovers::OPT_IN_TITLE,
+                code_block(&opt_ins)
+            ));
+        }
     }
 
     let mut bytes = 0;
@@ -85,23 +93,27 @@ fn entry(
     }: &Entry<'_>,
 ) -> String {
     let message = format!("{message} {}", dependents.as_deref().unwrap_or_default());
-    let fix = fix
+    format!(
+        "**{}**\n\n{}\n\n{}",
+        text(title),
+        text(&message),
+        code_block(fix)
+    )
+}
+
+fn code_block(lines: &[impl AsRef<str>]) -> String {
+    let code = lines
         .iter()
-        .copied()
-        .map(escape_invisible)
+        .map(|line| escape_invisible(line.as_ref()))
         .collect::<Vec<_>>()
         .join("\n");
-    let longest_run = fix
+    let longest_run = code
         .split(|letter| letter != '`')
         .map(str::len)
         .max()
         .unwrap_or(0);
     let fence = "`".repeat(longest_run.max(2) + 1);
-    format!(
-        "**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}",
-        text(title),
-        text(&message)
-    )
+    format!("{fence}\n{code}\n{fence}")
 }
 
 /// Escapes one line of text.

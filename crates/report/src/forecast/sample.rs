@@ -16,6 +16,7 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
         certain: true,
         fix_verified: true,
         fix_title: Some("a second replica".to_owned()),
+        opt_in: None,
         ready: None,
         managed_by: None,
         dependents: Vec::new(),

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    AddressSource, BelayState, ClientSettings, EvictionClient, FindingReason, Forecast,
-    ForecastResult, Gap, HANDOVER_ANNOTATION, NodeResult, OPT_IN, PodForecast, Severity,
+    AddressSource, BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, Gap,
+    NodeResult, PodForecast, Severity,
 };
 use belay_plan_types::{ManifestAccount, Warning};
 
@@ -167,34 +167,6 @@ pub(crate) fn manifests(forecast: &Forecast) -> Option<String> {
          {} not checked.",
         not_checked.len()
     ))
-}
-
-/// Returns the line that counts the workloads that a handover would save.
-pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
-    let count = Some(forecast.open_preventable()).filter(|count| *count > 0)?;
-    let workloads = counted(count, "workload");
-    let subject = if forecast.belay == BelayState::NotInstalled {
-        "The Belay webhook can"
-    } else {
-        "A handover would"
-    };
-    Some(format!(
-        "{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"
-    ))
-}
-
-/// Suggests `belay drain` if it can replace the assumed client, and a handover would save a workload.
-pub(super) fn drain_hint(forecast: &Forecast) -> Option<&'static str> {
-    let is_kubectl = forecast
-        .evictor
-        .as_ref()
-        .is_some_and(|client| client.name == EvictionClient::default());
-    (is_kubectl
-        && forecast.belay == BelayState::NotInstalled
-        && forecast
-            .open_findings()
-            .any(|one| one.impact.is_preventable_by_drain))
-    .then_some("To preview handovers without the webhook, run `belay drain NODE --dry-run`.")
 }
 
 /// Returns whether the result depends on something that is not modeled.

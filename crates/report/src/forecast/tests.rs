@@ -1,5 +1,6 @@
 use belay_forecast::{
-    BelayState, EvictionClient, FindingReason, Fold, ForecastResult, Impact, Severity,
+    BelayState, EvictionClient, Finding, FindingReason, Fold, ForecastResult, Impact, OptIn,
+    Severity,
 };
 
 use super::sample::{blocked, finding, node};
@@ -25,14 +26,11 @@ Forecast: Blocked. The input looks incomplete, so this may be wrong. 1 of 2 node
 Workloads: 1 Blocked, 1 Downtime. Input: cluster.json.
 
 Blocked or forced drains
-  - BudgetAllowsNone: Deployment/shop/db
+  - BudgetAllowsNone: Deployment/shop/db. Fix: a second replica
     On n2: Message for db.
-    Fix: see Commands at the end.
 
 Downtime
-  - NoReplicaLeft: Deployment/shop/web (uncertain)
-    On web-node: Message for web.
-    Fix: see Commands at the end.
+  - NoReplicaLeft: Deployment/shop/web (uncertain). Fix: a second replica
 
 Warnings
   - The input is incomplete.
@@ -41,6 +39,13 @@ Assumed eviction client (--evictor): kubectl. It adds no surge nodes and waits i
 Belay is installed, so its policies and busy rules apply.
 Outages exclude the time to pull images.
 Use -o wide for every finding, fix and pod, or -o html for a timeline.
+
+Details and fixes
+  - BudgetAllowsNone: Deployment/shop/db
+    Fix: see Commands.
+  - NoReplicaLeft: Deployment/shop/web (uncertain)
+    On web-node: Message for web.
+    Fix: see Commands.
 
 Commands
   # Comment
@@ -209,15 +214,15 @@ fn screen_collapses_findings_but_shows_every_reason() {
     };
     let screen = rendered(write_screen, &forecast, None);
     for expected in [
-        "- BudgetAllowsNone: Deployment/shop/w1\n    On w1-node: Message for w1.\n",
-        "- BudgetAllowsNone: Deployment/shop/w17\n",
+        "- BudgetAllowsNone: Deployment/shop/w1. Fix: a second replica\n    On w1-node: Message for w1.\n",
+        "- BudgetAllowsNone: Deployment/shop/w17. Fix: a second replica\n  - ",
         "- BudgetAllowsNone: Deployment/shop/w18 and 1 more workload\n",
-        "- UnmanagedPod: Deployment/shop/w0\n",
+        "- UnmanagedPod: Deployment/shop/w0. Fix",
         "- NoPreStop: Deployment/shop/w0 and 2 more workloads\n\n",
     ] {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }
-    assert_eq!(screen.matches("Fix:").count(), 2);
+    assert_eq!(screen.matches("Message for w17.").count(), 1);
     assert_eq!(
         rendered(write_wide, &forecast, None)
             .matches("Fix (verified):")
@@ -251,8 +256,9 @@ fn screen_grows_only_by_one_line_per_distinct_command() {
             None,
         );
         let (summary, commands) = screen.split_once("\nCommands\n  # Comment\n").unwrap();
+        let (list, _) = summary.split_once("\nDetails and fixes\n").unwrap();
         assert!(
-            summary.lines().count() <= 50 && !summary.contains("kubectl scale"),
+            list.lines().count() <= 50 && !summary.contains("kubectl scale"),
             "{screen}"
         );
         assert_eq!(commands.lines().count(), count);
@@ -280,7 +286,7 @@ fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
         None,
     );
     for expected in [
-        "\nA handover would save 4 workloads: kubectl",
+        "\nThe Belay webhook would keep 4 workloads available",
         "- A PodDisruptionBudget would protect 4 workloads",
     ] {
         assert!(screen.contains(expected), "{screen}");
@@ -292,32 +298,114 @@ fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
 }
 
 #[test]
-fn screen_suggests_belay_drain_only_if_it_can_replace_kubectl() {
+fn headline_suggests_belay_drain_only_if_it_can_replace_the_client() {
+    struct Case {
+        client: &'static str,
+        belay: BelayState,
+        is_preventable_by_drain: bool,
+        expected: &'static str,
+    }
+    let case = |client, expected| Case {
+        client,
+        belay: BelayState::NotInstalled,
+        is_preventable_by_drain: true,
+        expected,
+    };
+    let drain = "`belay drain` would keep at least 1 workload available";
+    let install = "Installing the Belay webhook would keep 1 workload available";
     let table = [
-        ("kubectl", BelayState::NotInstalled, true, true),
-        ("kubectl", BelayState::NotInstalled, false, false),
-        ("kubectl", BelayState::Installed, true, false),
-        ("eks", BelayState::NotInstalled, true, false),
+        case("kubectl", drain),
+        Case {
+            belay: BelayState::Installed,
+            ..case("kubectl", drain)
+        },
+        Case {
+            is_preventable_by_drain: false,
+            ..case("kubectl", install)
+        },
+        case("karpenter", install),
+        Case {
+            belay: BelayState::Installed,
+            ..case("eks", "The Belay webhook would keep 1 workload")
+        },
     ];
-    for (client, belay, is_preventable_by_drain, expected) in table {
-        let impact = Impact {
-            is_preventable: true,
-            is_preventable_by_drain,
-            ..Impact::default()
-        };
-        let findings = vec![Finding {
-            impact,
-            ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web")
-        }];
+    for case in table {
         let mut forecast = Forecast {
-            belay,
-            findings,
+            belay: case.belay,
             ..complete()
         };
-        forecast.evictor.as_mut().unwrap().name = EvictionClient::from_flag(client).unwrap();
+        forecast.findings[1].impact.is_preventable = true;
+        forecast.findings[1].impact.is_preventable_by_drain = case.is_preventable_by_drain;
+        forecast.evictor.as_mut().unwrap().name = EvictionClient::from_flag(case.client).unwrap();
+
         let screen = rendered(write_screen, &forecast, None);
-        assert_eq!(screen.contains("belay drain"), expected, "{screen}");
+        assert!(
+            screen.lines().nth(2).unwrap().starts_with(case.expected),
+            "{screen}"
+        );
     }
+}
+
+#[test]
+fn each_open_workload_is_opted_in_once() {
+    let opted_in = |opt_in| Finding {
+        opt_in: Some(opt_in),
+        ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web")
+    };
+    let command = |name: &str| opted_in(OptIn::Command(format!("kubectl annotate {name}")));
+    let manifest = |name: &str| opted_in(OptIn::Manifest(format!("name: {name}")));
+    let accepted = Finding {
+        accepted: true,
+        ..command("accepted")
+    };
+    let forecast = Forecast {
+        findings: vec![
+            manifest("a"),
+            command("b"),
+            command("b"),
+            accepted,
+            manifest("c"),
+        ],
+        ..complete()
+    };
+
+    for write in [write_screen, write_wide] {
+        let text = rendered(write, &forecast, None);
+        let (_, section) = text.split_once("\nOpt-in for the webhook\n").unwrap();
+        let lines: Vec<&str> = section
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.starts_with('#'))
+            .collect();
+        assert_eq!(lines, ["kubectl annotate b", "name: a", "---", "name: c"]);
+    }
+    assert!(markdown(&forecast).contains("\nkubectl annotate b\n"));
+}
+
+#[test]
+fn first_screen_has_one_line_per_outage_and_the_yaml_follows() {
+    let outages = (0..15).map(|index| Finding {
+        fix: format!("kind: Deployment\nname: w{index}"),
+        fix_title: Some("a long title ".repeat(10)),
+        ..finding(
+            Severity::Downtime,
+            FindingReason::NoReplicaLeft,
+            &format!("w{index}"),
+        )
+    });
+    let forecast = Forecast {
+        findings: outages.collect(),
+        ..complete()
+    };
+
+    let screen = rendered(write_screen, &forecast, None);
+    let list = screen.split("\n\n").nth(1).unwrap();
+    assert_eq!(
+        (list.lines().count(), list.matches("Fix: a long").count()),
+        (16, 15),
+        "{screen}"
+    );
+    assert!(screen.ends_with("      name: w14\n"), "{screen}");
 }
 
 #[test]

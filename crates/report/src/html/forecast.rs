@@ -1,20 +1,26 @@
-//! Renders a forecast as a self-contained HTML page: the verdict, a timeline per node, and a table of workloads.
+//! Renders a forecast as a self-contained HTML page: the verdict, the blockers, the other workloads, and a timeline.
 
+mod start_page;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod workloads;
 
 use askama::Template;
-use belay_forecast::{Finding, Forecast, Severity};
+use belay_core::wording::list_at_most;
+use belay_forecast::{Finding, Forecast, NodeResult, Severity};
 use belay_plan_types::Warning;
 
 use super::sha256;
-use crate::forecast::summary;
+use crate::forecast::{handovers, summary};
 use crate::page::Tone;
+pub use start_page::StartPage;
 
 /// The maximum number of pods on the page, so that a browser can still open the page of a large cluster.
 const MAX_PODS: usize = 5000;
+
+/// The maximum number of blocked nodes that are listed above the blockers.
+const MAX_BLOCKED_NODES: usize = 20;
 
 const STYLE: &str = concat!(
     include_str!("style.css"),
@@ -32,14 +38,18 @@ struct Page<'a> {
     verdict: String,
     headline: String,
     overview: String,
-    preventable: Option<String>,
-    is_good: bool,
+    advice: Option<String>,
+    /// The CSS class of the verdict.
+    tone: &'static str,
     other_client: Option<String>,
     figures: Vec<(usize, &'static str)>,
     warnings: Vec<Warning>,
     assumptions: Vec<String>,
+    blocked_nodes: String,
+    blockers: Vec<workloads::Namespace<'a>>,
     problems: Vec<workloads::Namespace<'a>>,
     side_effects: Vec<workloads::Namespace<'a>>,
+    opt_ins: Vec<String>,
     removed: &'a [Finding],
     /// The time that the full width of a node's bar stands for.
     time_range: String,
@@ -58,13 +68,22 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
             .map(|counts| counts + " ")
             .unwrap_or_default()
             + &summary::overview(forecast),
-        preventable: summary::preventable(forecast),
-        is_good: matches!(summary::tone(forecast), Tone::Good),
+        advice: handovers::advice(forecast),
+        tone: match summary::tone(forecast) {
+            Tone::Good => "good",
+            Tone::Bad => "bad",
+            Tone::Head | Tone::Waiting => "caution",
+        },
         other_client,
         figures: workloads::figures(forecast),
         warnings,
         assumptions: summary::assumptions(forecast),
-        problems: workloads::by_namespace(forecast, |severity| severity != Severity::Warning),
+        blocked_nodes: blocked_nodes(forecast),
+        blockers: workloads::by_namespace(forecast, |severity| severity == Severity::Blocked),
+        problems: workloads::by_namespace(forecast, |severity| {
+            matches!(severity, Severity::Downtime | Severity::DataLoss)
+        }),
+        opt_ins: handovers::opt_ins(forecast),
         side_effects: workloads::by_namespace(forecast, |severity| severity == Severity::Warning),
         removed: forecast.removed.as_deref().unwrap_or_default(),
         time_range: summary::duration(timeline::total_seconds(&forecast.nodes)),
@@ -73,21 +92,11 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
     page.render()
 }
 
-/// The values that `templates/forecast_index.html` shows.
-#[derive(Template)]
-#[template(path = "forecast_index.html")]
-struct Index<'a> {
-    style: &'a str,
-    style_digest: String,
-    forecasts: &'a [Forecast],
-}
-
-/// Renders the start page of `belay forecast --serve`, which links to the results of each eviction client.
-pub fn forecast_index(forecasts: &[Forecast]) -> askama::Result<String> {
-    Index {
-        style: STYLE,
-        style_digest: sha256(STYLE),
-        forecasts,
-    }
-    .render()
+/// Lists the nodes whose drain does not finish. Empty if there are none.
+fn blocked_nodes(forecast: &Forecast) -> String {
+    let blocked = forecast
+        .nodes
+        .iter()
+        .filter(|node| node.result == NodeResult::Blocked);
+    list_at_most(blocked.map(|node| &node.name), MAX_BLOCKED_NODES)
 }

@@ -1,4 +1,4 @@
-use belay_forecast::{PodOutcome, WorkloadId};
+use belay_forecast::{OptIn, PodOutcome, WorkloadId};
 
 use super::*;
 use crate::forecast::sample::{blocked, pod};
@@ -8,6 +8,7 @@ fn with_dependents(prefix: &str) -> Forecast {
     let id = |(namespace, name)| WorkloadId::deployment(namespace, &format!("{prefix}{name}"));
     forecast.findings[1].dependents = [("shop", "api"), ("pay", "ledger")].map(id).into();
     forecast.findings[1].managed_by = Some(format!("{prefix}Helm"));
+    forecast.findings[1].opt_in = Some(OptIn::Command(format!("{prefix}kubectl annotate")));
     forecast
 }
 
@@ -23,11 +24,27 @@ fn page_shows_the_verdict_the_fixes_and_every_pod() {
         "class=\"dependents\">api, pay/ledger",
         "<em>Verified fix:</em> a second replica",
         "# Comment<br>kubectl scale deployment db<br>",
+        "kubectl annotate<br>",
         "<strong>n1</strong> <span>Drained, 30 s</span>",
         "shop/db<td>Blocked<td>-<td>BudgetAllowsNone",
     ] {
         assert!(page.contains(expected), "{expected}\n{page}");
     }
+}
+
+#[test]
+fn blockers_come_first_and_the_timeline_starts_with_the_blocked_nodes() {
+    let page = forecast_page(&blocked("")).unwrap();
+    let positions = [
+        "Blocked nodes: <a href=\"#timeline\">n2</a>",
+        "<td><p>Message for db.",
+        "id=\"NoReplicaLeft-",
+        "id=\"warnings\"",
+        "<strong>n2</strong>",
+        "<strong>n1</strong>",
+    ]
+    .map(|text| page.find(text).expect(text));
+    assert!(positions.is_sorted(), "{positions:?}");
 }
 
 #[test]
@@ -96,7 +113,7 @@ fn pod_limit_prefers_nodes_with_a_problem() {
     let forecast = blocked("");
     for (max_pods, expected) in [
         (0, [(0, 1), (0, 1)]),
-        (1, [(0, 1), (1, 0)]),
+        (1, [(1, 0), (0, 1)]),
         (2, [(1, 0), (1, 0)]),
     ] {
         let rows = timeline::rows(&forecast.nodes, max_pods);

@@ -76,24 +76,16 @@ fn has_problem(node: &NodeForecast) -> bool {
     !matches!(node.result, NodeResult::Drained | NodeResult::Recovers)
 }
 
-/// Returns one row per node, with at most `max_pods` pods in total. The pods of nodes with a problem take precedence.
+/// Returns one row per node, with at most `max_pods` pods in total. The nodes with a problem come first.
 pub(super) fn rows(nodes: &[NodeForecast], max_pods: usize) -> Vec<NodeRow<'_>> {
     let total = total_seconds(nodes);
-    let problem_pods: usize = nodes
-        .iter()
-        .filter(|node| has_problem(node))
-        .map(|node| node.pods.len())
-        .sum();
-    let (mut for_problems, mut for_others) = (max_pods, max_pods.saturating_sub(problem_pods));
+    let (problems, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| has_problem(node));
+
+    let mut remaining = max_pods;
     let mut rows = Vec::with_capacity(nodes.len());
-    for node in nodes {
-        let remaining = if has_problem(node) {
-            &mut for_problems
-        } else {
-            &mut for_others
-        };
-        let listed = node.pods.len().min(*remaining);
-        *remaining -= listed;
+    for node in problems.into_iter().chain(others) {
+        let listed = node.pods.len().min(remaining);
+        remaining -= listed;
         rows.push(node_row(node, total, listed));
     }
     rows

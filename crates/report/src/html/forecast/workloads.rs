@@ -18,8 +18,9 @@ pub(super) struct Namespace<'a> {
 
 pub(super) struct Row<'a> {
     pub(super) finding: &'a Finding,
-    /// The ID by which a link refers to the finding.
     pub(super) anchor: String,
+    /// The explanation of a blocker is visible without a click.
+    pub(super) is_blocker: bool,
     pub(super) name: &'a str,
     pub(super) effect: String,
     /// The manifest, and the zones or nodes.
@@ -50,10 +51,17 @@ pub(super) fn by_namespace(
     namespaces.collect()
 }
 
+/// Returns the ID by which a link refers to the finding.
+pub(super) fn anchor(finding: &Finding) -> String {
+    format!("{:?}-{}", finding.reason, finding.workload).replace(
+        |letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter),
+        "_",
+    )
+}
+
 fn row<'a>(forecast: &Forecast, finding: &'a Finding) -> Row<'a> {
     let Finding {
         workload,
-        reason,
         nodes,
         zones,
         source,
@@ -87,10 +95,8 @@ fn row<'a>(forecast: &Forecast, finding: &'a Finding) -> Row<'a> {
     let mut dependents = finding.dependents.iter().map(name);
     Row {
         finding,
-        anchor: format!("{reason:?}-{workload}").replace(
-            |letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter),
-            "_",
-        ),
+        anchor: anchor(finding),
+        is_blocker: finding.severity == Severity::Blocked,
         name: name(workload),
         effect: extent(finding)
             .map_or_else(|| effect.to_owned(), |extent| format!("{effect}: {extent}")),
