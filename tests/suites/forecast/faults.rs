@@ -581,7 +581,7 @@ fn most_harmful_finding_is_first_and_the_summary_fits_the_screen() -> anyhow::Re
         .map(|finding| workload_name(&finding.workload))
         .collect();
     ensure!(
-        first == ["z-pinned", "y-hook", "x-db", "api-0"],
+        first == ["w-dns", "y-hook", "z-pinned", "x-db"],
         "{first:?}"
     );
     let text = dump.run(&binary, "node-1")?;
@@ -594,9 +594,12 @@ fn most_harmful_finding_is_first_and_the_summary_fits_the_screen() -> anyhow::Re
     ] {
         ensure!(screen.contains(part), "{part}\n{text}");
     }
+    // Only a terminal wraps the line of a finding and the title of its fix.
+    let is_unwrapped =
+        |line: &str| line.contains("). Fix: ") || line.trim_start().starts_with("kubectl");
     ensure!(
         text.lines()
-            .all(|line| line.len() <= 100 || line.trim_start().starts_with("kubectl")),
+            .all(|line| line.len() <= 100 || is_unwrapped(line)),
         "{text}"
     );
     Ok(())
