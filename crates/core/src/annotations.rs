@@ -89,3 +89,10 @@ pub const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class"
 
 /// The deprecated annotation that overrides `storageClassName`, on both claims and volumes.
 pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+
+/// The pod annotations with which the Vertical Pod Autoscaler records that it set a pod's resources, at admission and in
+/// place.
+pub const VPA_MARKS: [&str; 2] = ["vpaUpdates", "vpaInPlaceUpdated"];
+
+/// Cluster API's node annotation with the name of the node's Machine (`MachineAnnotation` in `common_types.go`).
+pub const CLUSTER_API_MACHINE: &str = "cluster.x-k8s.io/machine";

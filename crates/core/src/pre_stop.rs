@@ -1,5 +1,8 @@
 //! Decides whether a pod keeps serving after it is deleted, until load balancers have removed it.
 
+#[cfg(test)]
+mod tests;
+
 /// What the rule reads of a container.
 #[derive(Clone, Copy, Debug)]
 pub struct Container {
@@ -19,11 +22,42 @@ pub fn lacks_delay(mut containers: impl Iterator<Item = Container> + Clone) -> b
 /// Returns whether a hook is the `sleep` action, or a command line that starts with `sleep`. Any other hook can stop the
 /// server first, as `nginx -s quit; sleep 5` does.
 pub fn sleeps<'a>(sleep_seconds: Option<i64>, command: impl Iterator<Item = &'a str>) -> bool {
-    let mut programs = command
-        .flat_map(str::split_whitespace)
-        .filter_map(|word| word.rsplit('/').next());
+    sleep_seconds > Some(0) || sleep_arguments(command).is_some()
+}
+
+/// Returns how long a hook that [`sleeps`] does so. Returns `None` if the hook does not show it, as `sleep $DELAY`.
+pub fn sleep_seconds<'a>(
+    declared: Option<i64>,
+    command: impl Iterator<Item = &'a str>,
+) -> Option<u32> {
+    if let Some(seconds) = declared.filter(|seconds| *seconds > 0) {
+        return Some(u32::try_from(seconds).unwrap_or(u32::MAX));
+    }
+
+    let argument = sleep_arguments(command)?.next()?;
+    let duration = argument.split([';', '&']).next()?;
+    let number = duration.trim_end_matches(char::is_alphabetic);
+    let unit = match &duration[number.len()..] {
+        "" | "s" => 1,
+        "m" => 60,
+        "h" => 3600,
+        _ => return None,
+    };
+    let whole: u32 = number.split('.').next()?.parse().ok()?;
+    Some(whole.saturating_mul(unit))
+}
+
+/// Returns the words after `sleep`, if a command line starts with that program.
+fn sleep_arguments<'a>(
+    command: impl Iterator<Item = &'a str>,
+) -> Option<impl Iterator<Item = &'a str>> {
     let is_shell = |word: &&str| {
         matches!(*word, "sh" | "bash" | "ash" | "dash" | "env" | "busybox") || word.starts_with('-')
     };
-    sleep_seconds > Some(0) || programs.find(|word| !is_shell(word)) == Some("sleep")
+    let mut words = command.flat_map(str::split_whitespace);
+    let program = words
+        .by_ref()
+        .filter_map(|word| word.rsplit('/').next())
+        .find(|word| !is_shell(word));
+    (program == Some("sleep")).then_some(words)
 }

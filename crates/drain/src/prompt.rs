@@ -80,30 +80,43 @@ pub(crate) fn write_control_plane(page: &mut Page, nodes: &[String]) {
     }
 }
 
-pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
-    let all: BTreeSet<_> = handovers
+/// Returns the sorted workloads of the handovers that are `is_listed`, as values of `--skip-handover`.
+pub(crate) fn handover_names(
+    handovers: &[PlannedHandover],
+    is_listed: fn(&PlannedHandover) -> bool,
+) -> Vec<String> {
+    let names: BTreeSet<&str> = handovers
         .iter()
-        .map(|one| (argument(&one.workload).to_owned(), one.has_service))
+        .filter(|one| is_listed(one))
+        .map(|one| argument(&one.workload))
         .collect();
-    if all.is_empty() {
+    names.into_iter().map(str::to_owned).collect()
+}
+
+pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
+    if handovers.is_empty() {
         return;
     }
-    let mut text = format!(
+    let mut sentences = vec![format!(
         "A handover briefly runs two copies of a pod. This affects {}.",
-        counted(all.len(), "workload")
-    );
-    let without_service: Vec<String> = all
-        .into_iter()
-        .filter(|(_, has_service)| !has_service)
-        .map(|(name, _)| name)
-        .collect();
-    if !without_service.is_empty() {
-        let names = list_within(&without_service, &mut { LIST_CHARACTERS });
-        text = format!(
-            "{text} No Service selects {names}. If one must not run twice, use --skip-handover."
-        );
+        counted(handover_names(handovers, |_| true).len(), "workload")
+    )];
+
+    let mut characters = LIST_CHARACTERS;
+    let data_stores = handover_names(handovers, |one| one.keeps_data);
+    if !data_stores.is_empty() {
+        let names = list_within(&data_stores, &mut characters);
+        sentences.push(format!("Two copies split the data of {names}."));
     }
-    page.paragraph(0, &text);
+    let without_service = handover_names(handovers, |one| !one.has_service && !one.keeps_data);
+    if !without_service.is_empty() {
+        let names = list_within(&without_service, &mut characters);
+        sentences.push(format!("No Service selects {names}."));
+    }
+    if sentences.len() > 1 {
+        sentences.push("If one must not run twice, use --skip-handover.".to_owned());
+    }
+    page.paragraph(0, &sentences.join(" "));
 }
 
 pub(crate) fn write_pre_pulls(page: &mut Page, workloads: &BTreeSet<WorkloadId>) {

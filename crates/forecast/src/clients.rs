@@ -28,6 +28,21 @@ pub fn clients_of_nodes(
         .collect())
 }
 
+/// Returns the client that the annotations of a selected node identify. No selector can divide the nodes by it.
+pub fn client_of_annotations(
+    builder: &Builder,
+    options: &Options,
+    query: &Query,
+) -> Option<EvictionClient> {
+    let nodes = selected_nodes(builder, options, crate::simulation::targets(query)).ok()?;
+    let is_on_a_node = |key: &&str| {
+        nodes
+            .iter()
+            .any(|node| node.metadata.annotation(key).is_some())
+    };
+    EvictionClient::all().find(|client| client.rollout.node_annotations.iter().any(is_on_a_node))
+}
+
 impl From<EvictionClient> for ClientSettings {
     fn from(client: EvictionClient) -> Self {
         let timeout_seconds = client.evictor.limit.at_most().map(|limit| limit.as_secs());

@@ -118,6 +118,7 @@ pub struct Workload {
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
+    /// Never set for a workload that [keeps data](Self::keeps_data).
     pub opt_in: Option<Handover>,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
@@ -134,6 +135,10 @@ pub struct Workload {
     pub is_cluster_dns: bool,
     /// The strategy is `Recreate`, which indicates that two pods must not run together.
     pub is_recreated: bool,
+    /// The pods are a well-known database, broker or cache, so a second copy would split their data.
+    pub keeps_data: bool,
+    /// The handover annotation is already [`OPT_IN`], but has no effect without the webhook.
+    pub has_opted_in: bool,
     pub autoscaler: Option<Autoscaler>,
     /// The webhooks that fail closed and must admit each new pod, as indexes into [`Facts::webhooks`].
     pub creation_webhooks: Vec<usize>,
@@ -272,6 +277,8 @@ pub struct PodFacts {
     pub is_terminating: bool,
     /// `spec.terminationGracePeriodSeconds`, or its default of 30.
     pub grace_seconds: u32,
+    /// The sleep that a `preStop` hook declares, or 0. Unlike the grace period, it is a duration and not a limit.
+    pub sleep_seconds: u32,
     /// How long the pod took to become ready. `None` if it is not ready or the input does not show the time.
     pub startup_seconds: Option<u32>,
     /// The pod has an `emptyDir` volume on disk.

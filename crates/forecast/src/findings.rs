@@ -36,16 +36,16 @@ impl FindingReason {
 #[derive(Clone, Copy)]
 pub(crate) struct Downtime {
     pub(crate) seconds: u64,
-    /// The part in which the replacement waits for the grace period of the old pod.
+    /// The part in which the replacement waits for the grace period of the old pod, after its `preStop` sleep.
     pub(crate) grace_seconds: u64,
 }
 
 impl Downtime {
-    /// Describes a shortage that consists only of a grace period and the startup of the replacements.
-    pub(crate) fn with_startup(seconds: u64, startup_seconds: u64) -> Self {
+    /// Describes a shortage whose length depends only on how much of its grace period a pod uses.
+    pub(crate) fn between(shortest: u64, longest: u64) -> Self {
         Self {
-            seconds,
-            grace_seconds: seconds.saturating_sub(startup_seconds),
+            seconds: longest,
+            grace_seconds: longest.saturating_sub(shortest),
         }
     }
 }
@@ -59,6 +59,8 @@ struct Entry {
     severity: Option<Severity>,
     /// The message and the fix, if they depend on the state at the first occurrence.
     text: Option<(String, String)>,
+    /// The text of an occurrence that is only a risk. It is used if there is no other.
+    risk_text: Option<(String, String)>,
     /// The budget that the finding is about.
     budget: Option<BudgetIndex>,
     /// The longest time with too few ready pods.
@@ -132,7 +134,7 @@ impl Findings {
         }
     }
 
-    /// Records an occurrence. A finding is certain if any occurrence is.
+    /// Records an occurrence. A finding is certain if an occurrence of its worst severity is.
     pub(crate) fn add(&mut self, key: Key, node: NodeIndex, severity: Severity, is_certain: bool) {
         self.record(key, severity, is_certain).nodes.insert(node);
     }
@@ -160,8 +162,12 @@ impl Findings {
 
     fn record(&mut self, key: Key, severity: Severity, is_certain: bool) -> &mut Entry {
         let entry = self.entries.entry(key).or_default();
-        entry.is_certain |= is_certain;
-        entry.severity = Some(entry.severity.map_or(severity, |other| other.min(severity)));
+        if entry.severity.is_none_or(|worst| severity < worst) {
+            entry.severity = Some(severity);
+            entry.is_certain = is_certain;
+        } else if entry.severity == Some(severity) {
+            entry.is_certain |= is_certain;
+        }
         entry
     }
 
@@ -178,6 +184,12 @@ impl Findings {
             .or_default()
             .text
             .get_or_insert_with(text);
+    }
+
+    /// Like [`Self::describe`], but yields to the text of anything that the simulation sees happen.
+    pub(crate) fn describe_risk(&mut self, key: Key, text: impl FnOnce() -> (String, String)) {
+        let entry = self.entries.entry(key).or_default();
+        entry.risk_text.get_or_insert_with(text);
     }
 
     /// Records the budget that a finding is about, unless it already has one.
@@ -247,7 +259,8 @@ impl Findings {
                 fewest,
                 of: inventory.desired_pods(index),
             };
-            let (mut message, fix) = entry.text.clone().unwrap_or_else(|| {
+            let text = entry.text.as_ref().or(entry.risk_text.as_ref());
+            let (mut message, fix) = text.cloned().unwrap_or_else(|| {
                 self.final_text(inventory, (index, reason), entry, ready, outage)
             });
             if outage.is_some() && SHORTAGES.contains(&reason) && !entry.never_recovers {
@@ -399,9 +412,11 @@ impl Findings {
                 fixes::SPREAD_COUNTS_LOST_NODES,
             ),
             FindingReason::LocalTrafficPolicy => {
+                let pods = inventory.members(index).iter();
+                let sleep = pods.map(|pod| inventory.shortest_stop_seconds(*pod)).min();
                 return (
                     messages::local_traffic_policy(workload),
-                    fixes::LOCAL_TRAFFIC_POLICY.to_owned(),
+                    fixes::local_traffic_policy(sleep.unwrap_or(0)),
                 );
             }
             FindingReason::MinReadySecondsIgnored => {
@@ -415,8 +430,7 @@ impl Findings {
                 );
             }
             FindingReason::JobInterrupted => {
-                let fix =
-                    fixes::job_interrupted(workload, outage.is_some(), inventory.is_standalone);
+                let fix = fixes::job_interrupted(inventory, index, outage.is_some());
                 return (
                     messages::job_interrupted(workload, inventory.is_standalone),
                     fix,

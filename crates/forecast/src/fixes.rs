@@ -10,12 +10,14 @@ mod tests;
 pub(crate) use availability::{downtime, no_node, risk_of_second_replica, unschedulable};
 use belay_core::eviction::Marker;
 use belay_core::managers::Manager;
+use belay_decide::evictors::format_duration;
 use belay_plan_types::Reason;
 use belay_simulate::drain::{RejectedBy, Rejection};
 pub(crate) use budgets::{MULTIPLE_BUDGETS, USED_BY_UNHEALTHY, allows_none, used_by_pending};
 
-use crate::facts::{Termination, Workload, WorkloadKind};
+use crate::facts::{Termination, WorkloadKind};
 use crate::inventory::Inventory;
+use crate::report::WorkloadId;
 
 /// The text output indents a fix by 6 of its 100 columns.
 const COMMENT_WIDTH: usize = 94;
@@ -37,8 +39,6 @@ pub(crate) const TEMPLATE_CHANGED: &str =
     "# Finish or revert the StatefulSet's update before the drain.";
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str =
     "# Set nodeTaintsPolicy: Honor in the topology spread constraint of the pod template.";
-pub(crate) const LOCAL_TRAFFIC_POLICY: &str = "# Let the load balancer target pods, or sleep in preStop until its health check has failed.\n\
-     # Belay detects only the IP targets of AWS. Otherwise use belay.dev/accept-findings afterward.";
 pub(crate) const STRANDED: &str =
     "# Finish the maintenance and uncordon the node, or add a node that the pod can run on.";
 pub(crate) const EVICTION_WEBHOOK: &str =
@@ -47,6 +47,10 @@ pub(crate) const FAILED_EVICTION_WEBHOOK: &str =
     "# Run two replicas of the webhook with a PodDisruptionBudget, or exclude evictions from it.";
 pub(crate) const RAISE_TIMEOUT: &str =
     "# Raise the drain timeout, or move these pods before the upgrade.";
+pub(crate) const LONG_GRACE_PERIOD: &str =
+    "# If the pod needs that long to exit, raise the drain timeout, or move it before the upgrade.";
+pub(crate) const LONG_PRE_STOP: &str =
+    "# Shorten the preStop sleep, raise the drain timeout, or move these pods before the upgrade.";
 pub(crate) const POD_LEFT_ON_NODE: &str =
     "# Change --pod-selector, so that the pod is evicted before the maintenance.";
 
@@ -116,6 +120,12 @@ pub(crate) fn through_manager(manager: Option<&Manager>, object: &str, fix: Stri
     [comment(&format!("{}.", manager.advice(object))), fix].join("\n")
 }
 
+pub(crate) fn separated_from_volume(anchor: &WorkloadId) -> String {
+    comment(&format!(
+        "Keep {anchor} where the volume is, with a nodeSelector or a node affinity. Or make the pod affinity preferred."
+    ))
+}
+
 pub(crate) fn protected(marker: Marker) -> String {
     comment(&format!(
         "If the pod can be interrupted, remove {} from the pod and from its template.",
@@ -142,9 +152,25 @@ pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
     ))
 }
 
+/// `sleep_seconds` is the pod's `preStop` sleep.
+pub(crate) fn local_traffic_policy(sleep_seconds: u64) -> String {
+    let alternative = if sleep_seconds == 0 {
+        "sleep in preStop until its health check has failed".to_owned()
+    } else {
+        format!(
+            "check that its health check fails within the pod's preStop sleep of {}",
+            format_duration(sleep_seconds)
+        )
+    };
+    comment(&format!(
+        "Let the load balancer target pods, or {alternative}. Belay detects only the IP targets of AWS. Otherwise use \
+         belay.dev/accept-findings afterward."
+    ))
+}
+
 pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
     comment(if has_rule {
-        "Raise maxBusy in the busy rule above the sum of the pod's grace period, startup time and minReadySeconds, \
+        "Raise maxBusy in the busy rule above the sum of the pod's shutdown time, startup time and minReadySeconds, \
          for each member that is drained concurrently."
     } else {
         "Use `belay drain`, or set Belay's Helm values busyHints.enabled: true and busyHints.presets: [statefulsets]. \
@@ -153,10 +179,15 @@ pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
     })
 }
 
-pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool, is_standalone: bool) -> String {
-    comment(match workload.kind {
+pub(crate) fn job_interrupted(inventory: &Inventory<'_>, index: usize, is_outage: bool) -> String {
+    let mut pods = inventory.members(index).iter();
+    let has_busy_rule = pods.any(|pod| inventory.pod(*pod).busy.is_some());
+    comment(match inventory.workloads[index].kind {
         _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",
-        _ if is_standalone => "If the work needs more time, raise --timeout.",
+        _ if inventory.is_standalone => "If the work needs more time, raise --timeout.",
+        _ if has_busy_rule => {
+            "Wait for the work before the drain, because the busy rule's hold does not prevent this."
+        }
         WorkloadKind::Job => {
             "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs."
         }

@@ -91,30 +91,41 @@ impl Guarantees<'_> {
         } else {
             1
         };
-        let seconds = pods
+        let longest = pods
             .iter()
-            .map(|pod| self.replacement_seconds(*pod, turns))
+            .map(|pod| self.replacement_seconds(*pod, self.longest_stop_seconds(*pod), turns))
             .max()
             .unwrap_or(0);
-        let startup = pods
+        let shortest = pods
             .iter()
-            .map(|pod| u64::from(turns) * inventory.startup_seconds(*pod))
+            .map(|pod| self.replacement_seconds(*pod, inventory.shortest_stop_seconds(*pod), turns))
             .max()
             .unwrap_or(0);
-        Downtime::with_startup(seconds, startup)
+        Downtime::between(shortest, longest)
+    }
+
+    /// Returns the pod's grace period, or the time after which the client no longer waits for the pod.
+    fn longest_stop_seconds(&self, pod: PodIndex) -> u64 {
+        let model = self.inventory.model;
+        let limit = match self.client.name.rollout.max_grace_seconds {
+            Some(seconds) => Some(u64::from(seconds)),
+            None => model
+                .initial_node(pod)
+                .and_then(|node| self.client.forced_after(model, node))
+                .or(self.client.timeout_seconds),
+        };
+        u64::from(self.inventory.pod(pod).grace_seconds).min(limit.unwrap_or(u64::MAX))
     }
 
     /// Estimates the time from an eviction until this many replacements have started, one after another.
-    fn replacement_seconds(&self, pod: PodIndex, turns: u32) -> u64 {
+    fn replacement_seconds(&self, pod: PodIndex, stop_seconds: u64, turns: u32) -> u64 {
         let inventory = self.inventory;
-        let waits =
-            inventory.is_created_after_termination(pod) || inventory.has_exclusive_volume(pod);
-        let grace = if waits {
-            inventory.pod(pod).grace_seconds
+        let startups = u64::from(turns) * inventory.startup_seconds(pod);
+        if inventory.delays_replacement(pod) {
+            stop_seconds + startups
         } else {
-            0
-        };
-        u64::from(grace) + u64::from(turns) * inventory.startup_seconds(pod)
+            startups
+        }
     }
 
     /// Returns `None` if the workload loses no ready pod.
@@ -170,9 +181,16 @@ impl Guarantees<'_> {
         let never_opens = |budget| {
             inventory.allowed_evictions(budget) == 0 && inventory.operator_of(pod).is_none()
         };
+        // Karpenter deletes a pod early enough for its whole grace period, however soon the pod exits.
+        let stop_seconds = if self.client.name.rollout.uses_node_pools {
+            u64::from(inventory.pod(pod).grace_seconds)
+        } else {
+            inventory.shortest_stop_seconds(pod)
+        };
         match *inventory.budgets.of(pod) {
-            _ if forced_after
-                .is_some_and(|timeout| timeout <= self.replacement_seconds(pod, 1)) =>
+            _ if forced_after.is_some_and(|timeout| {
+                timeout <= self.replacement_seconds(pod, stop_seconds, 1)
+            }) =>
             {
                 None
             }

@@ -431,6 +431,22 @@ impl<'a> Inventory<'a> {
         format!("{}/{}", self.workload_of(pod).namespace, self.pod(pod).name)
     }
 
+    /// Returns how long the pod certainly takes to terminate. The kubelet ends a hook when the grace period ends.
+    pub(crate) fn shortest_stop_seconds(&self, pod: PodIndex) -> u64 {
+        let facts = self.pod(pod);
+        u64::from(facts.sleep_seconds.min(facts.grace_seconds))
+    }
+
+    /// Returns the least time from the pod's eviction until a replacement that waits for its exit is ready.
+    pub(crate) fn shortest_restart_seconds(&self, pod: PodIndex) -> u64 {
+        self.shortest_stop_seconds(pod) + self.startup_seconds(pod)
+    }
+
+    /// Returns whether the pod's replacement cannot start before the pod is gone.
+    pub(crate) fn delays_replacement(&self, pod: PodIndex) -> bool {
+        self.is_created_after_termination(pod) || self.has_exclusive_volume(pod)
+    }
+
     pub(crate) fn startup_seconds(&self, pod: PodIndex) -> u64 {
         let facts = self.pod(pod);
         u64::from(

@@ -11,6 +11,7 @@ mod baseline;
 mod budgets;
 mod changes;
 mod clients;
+mod combination;
 mod dependents;
 mod engine;
 mod facts;
@@ -36,7 +37,7 @@ pub use baseline::{Baseline, SavedBaseline, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use changes::handover_notes;
-pub use clients::clients_of_nodes;
+pub use clients::{client_of_annotations, clients_of_nodes};
 pub use engine::forecast;
 pub use facts::{
     ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, Handover, LoadBalancers, OPT_IN,

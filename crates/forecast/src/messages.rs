@@ -10,7 +10,7 @@ use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
 use crate::facts::{Termination, Workload, WorkloadKind};
 use crate::inventory::Inventory;
-use crate::report::{FindingReason, ReadyPods};
+use crate::report::{FindingReason, ReadyPods, WorkloadId};
 
 /// Added to the findings of a StatefulSet in an outage.
 pub(crate) const STATEFUL_SET_OUTAGE: &str =
@@ -277,15 +277,37 @@ pub(crate) fn termination(pod: &str, termination: &Termination) -> String {
 }
 
 pub(crate) fn grace_outlasts(pod: &str, grace: u64, timeout: u64, forces: bool) -> String {
-    let (grace, timeout) = (format_duration(grace), format_duration(timeout));
-    let consequence = if forces {
+    format!(
+        "Pod {pod} has a grace period of {}, and is assumed to exit in time. If the node is not empty {} after the drain \
+         started, the eviction client {}.",
+        format_duration(grace),
+        format_duration(timeout),
+        action_at_timeout(forces)
+    )
+}
+
+pub(crate) fn sleep_outlasts(pod: &str, sleep: u64, timeout: u64, forces: bool) -> String {
+    format!(
+        "Pod {pod} sleeps for {} in its preStop hook. It is still terminating {} after the drain started, when the \
+         eviction client {}.",
+        format_duration(sleep),
+        format_duration(timeout),
+        action_at_timeout(forces)
+    )
+}
+
+fn action_at_timeout(forces: bool) -> &'static str {
+    if forces {
         "removes the node under the pod"
     } else {
         "gives up"
-    };
+    }
+}
+
+pub(crate) fn separated_from_volume(anchor: &WorkloadId) -> String {
     format!(
-        "Pod {pod} has a grace period of {grace}. If it is still terminating {timeout} after the drain started, the \
-         eviction client {consequence}."
+        "A replacement pod can remain Pending. Its required pod affinity follows {anchor}, which can move to a node or \
+         zone where the pod's volume is not available."
     )
 }
 

@@ -467,7 +467,7 @@ pub enum FindingReason {
     BudgetHeldByOperator,
     /// A pod does not finish terminating, because of a finalizer or an unreachable node.
     PodNeverTerminates,
-    /// A pod's grace period, or the wait for a budget or a StatefulSet, can exceed the eviction client's timeout.
+    /// A `preStop` sleep, or the wait for a budget or a StatefulSet, can exceed the eviction client's timeout. For a grace period, a `Warning`.
     DrainOutlastsEvictor,
     /// An outage or a maintenance leaves etcd without its quorum, or leaves no API server.
     ControlPlaneLost,
@@ -565,6 +565,7 @@ impl FindingReason {
         matches!(
             self,
             Self::BudgetManagedByOperator
+                | Self::DrainOutlastsEvictor
                 | Self::HoldOutlastsEvictor
                 | Self::UnknownFinalizer
                 | Self::EvictionWebhook

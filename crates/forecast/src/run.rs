@@ -1,6 +1,7 @@
 //! Simulates drains and outages as a sequence of events.
 
 mod admission;
+mod affinity;
 mod applications;
 mod blocked;
 mod control_plane;
@@ -8,6 +9,7 @@ mod downtime;
 mod drain;
 mod eviction;
 mod extra_nodes;
+mod grace;
 mod handover;
 mod health;
 mod holds;
@@ -65,6 +67,8 @@ pub(crate) struct Run<'a> {
     maintenances: BTreeMap<NodeIndex, Maintenance>,
     /// The nodes that a real run is draining or maintaining. Their drains are not simulated.
     nodes_in_progress: Vec<NodeIndex>,
+    /// The nodes that the client can drain in another order than the simulated one.
+    unordered_nodes: BTreeSet<NodeIndex>,
     /// Several nodes are drained concurrently, so the order of their events is not known.
     is_racing: bool,
     /// A drain was blocked, and its pods are assumed to be deleted.
@@ -128,6 +132,7 @@ impl<'a> Run<'a> {
             drains: BTreeMap::new(),
             maintenances: BTreeMap::new(),
             nodes_in_progress: Vec::new(),
+            unordered_nodes: BTreeSet::new(),
             is_racing: false,
             has_assumed_deletion: false,
             is_control_plane_lost: false,

@@ -1,9 +1,11 @@
 //! Forecasts of small clusters. Each node has 4 CPUs. A pod requests 1 CPU, starts in 10 s and stops in 30 s.
 
 mod admission;
+mod affinity;
 mod budgets;
 mod drains;
 mod fixes;
+mod grace;
 mod guarantees;
 mod holds;
 mod markers;

@@ -273,6 +273,7 @@ impl<'a> FactsBuilder<'a> {
             is_warming_up: false,
             is_terminating: pod.metadata.deletion_timestamp.is_some(),
             grace_seconds: saturating_seconds(grace_period(grace).as_secs()),
+            sleep_seconds: pod.spec.pre_stop_sleep_seconds(),
             startup_seconds: startup
                 .and_then(|startup| u32::try_from(startup.as_secs()).ok())
                 .filter(|seconds| *seconds <= MAX_STARTUP_SECONDS),

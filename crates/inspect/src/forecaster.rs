@@ -4,7 +4,8 @@ mod clients;
 
 use std::collections::BTreeSet;
 
-use belay_forecast::{BelayState, Forecast, NodeSelection, Query, clients_of_nodes};
+use anyhow::Context as _;
+use belay_forecast::{BelayState, Facts, Forecast, NodeSelection, Query};
 use belay_manifests::ChangeSet;
 use belay_objects::{Kind, RelatedKind};
 use belay_plan_types::{Warning, WarningReason};
@@ -20,6 +21,8 @@ pub struct Forecaster<'a> {
     pub query: Query,
     /// The user did not choose the client of a drain, so a warning names the one that the nodes identify.
     pub is_client_default: bool,
+    /// `--evictor auto`: each node is drained by the client that its labels identify.
+    pub detects_client: bool,
     pub installation: Installation,
     /// Overrides the time of the input.
     pub at: Option<Timestamp>,
@@ -38,23 +41,23 @@ pub struct Forecaster<'a> {
 impl Forecaster<'_> {
     /// Forecasts the cluster as it is.
     pub fn unchanged(&self, cluster: Cluster) -> anyhow::Result<Forecast> {
-        let unknown_namespaces = self
+        combine(self.for_each_client(cluster)?)
+    }
+
+    /// Forecasts the cluster as it is, separately for the nodes of each eviction client.
+    pub fn for_each_client(&self, cluster: Cluster) -> anyhow::Result<Vec<Forecast>> {
+        let unknown_namespaces: BTreeSet<String> = self
             .namespaces
             .iter()
             .filter(|name| !cluster.has_namespace(name))
             .cloned()
             .collect();
-        let prepared = self.prepare(cluster)?;
-        if self.requires_pods && prepared.facts.pods.is_empty() {
-            (self.on_failure)(&prepared.input.about);
-            anyhow::bail!(
-                "the input has no pods, so it cannot be checked; add the pods to the dump, or run `belay snapshot`"
-            );
+
+        let mut forecasts = self.run_each(cluster, self.requires_pods, &|_| {})?;
+        for forecast in &mut forecasts {
+            forecast.unknown_namespaces.clone_from(&unknown_namespaces);
         }
-        Ok(Forecast {
-            unknown_namespaces,
-            ..self.run(prepared)?
-        })
+        Ok(forecasts)
     }
 
     /// Fails if a list request failed, which can hide findings. Karpenter's metrics, virtual machines and the inputs of
@@ -132,35 +135,35 @@ impl Forecaster<'_> {
                 "The snapshot is anonymized, so the manifests match its objects only if they use the generated names.",
             ),
         ];
-        let mut prepared = self.prepare(cluster)?;
-        let facts = &mut prepared.facts;
-        facts.is_cluster_assumed = is_assumed;
-        // The rollout has set the status of the workloads, so only the unchanged cluster can prove that pods are missing.
-        facts.missing_pods.clear();
-        facts.setbacks = Some(applied.setbacks);
-        facts.warnings.extend(applied.warnings);
-        facts.warnings.extend(
-            assumptions
-                .into_iter()
-                .filter(|(applies, _)| *applies)
-                .map(|(_, text)| Warning::new(WarningReason::AssumedSetting, text)),
-        );
-        facts.warnings.extend(new.iter().map(|name| {
+        let amend = |facts: &mut Facts| {
+            facts.is_cluster_assumed = is_assumed;
+            // The rollout has set the status of the workloads, so only the unchanged cluster can prove that pods are missing.
+            facts.missing_pods.clear();
+            facts.setbacks = Some(applied.setbacks.clone());
+            facts.warnings.extend(applied.warnings.iter().cloned());
+            facts.warnings.extend(
+                assumptions
+                    .into_iter()
+                    .filter(|(applies, _)| *applies)
+                    .map(|(_, text)| Warning::new(WarningReason::AssumedSetting, text)),
+            );
+            facts.warnings.extend(new.iter().map(|name| {
             let message = format!(
                 "Namespace {name} is not in the cluster, so this is checked as a first installation. If it is not one, \
                  correct -n."
             );
             Warning::new(WarningReason::UnusedSetting, message)
         }));
-        // An object from a manifest can make incomplete input look complete.
-        facts.warnings.extend(
-            before
-                .warnings
-                .iter()
-                .filter(|warning| warning.reason == WarningReason::PartialInput)
-                .cloned(),
-        );
-        let mut after = self.run(prepared)?;
+            // An object from a manifest can make incomplete input look complete.
+            facts.warnings.extend(
+                before
+                    .warnings
+                    .iter()
+                    .filter(|warning| warning.reason == WarningReason::PartialInput)
+                    .cloned(),
+            );
+        };
+        let mut after = combine(self.run_each(cluster, false, &amend)?)?;
         after.compare_with(&before, &applied.changes);
         if after.has_finding_outside(self.namespaces) {
             unknown_namespaces.extend(new);
@@ -172,22 +175,47 @@ impl Forecaster<'_> {
         })
     }
 
-    fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {
-        let client = if let Query::Drain(drain) = &self.query {
-            Some(drain.client)
-        } else {
-            None
-        };
-        ForecastInput::from_cluster(cluster, self.installation.clone(), client, self.at)
+    /// Runs one forecast for each eviction client. `amend` adds the facts that the cluster's objects do not show.
+    fn run_each(
+        &self,
+        cluster: Cluster,
+        requires_pods: bool,
+        amend: &dyn Fn(&mut Facts),
+    ) -> anyhow::Result<Vec<Forecast>> {
+        let queries = self.queries_by_client(&cluster)?;
+        let mut forecasts = Vec::new();
+        for (cluster, query) in std::iter::repeat_n(cluster, queries.len()).zip(&queries) {
+            let client = match query {
+                Query::Drain(drain) => Some(drain.client),
+                Query::Outage(_) => None,
+            };
+            let mut prepared =
+                ForecastInput::from_cluster(cluster, self.installation.clone(), client, self.at)?;
+            if requires_pods && prepared.facts.pods.is_empty() {
+                (self.on_failure)(&prepared.input.about);
+                anyhow::bail!(
+                    "the input has no pods, so it cannot be checked; add the pods to the dump, or run `belay snapshot`"
+                );
+            }
+            amend(&mut prepared.facts);
+            forecasts.push(self.run(prepared, query)?);
+        }
+        Ok(forecasts)
     }
 
-    fn run(&self, ForecastInput { input, mut facts }: ForecastInput) -> anyhow::Result<Forecast> {
+    fn run(
+        &self,
+        ForecastInput { input, mut facts }: ForecastInput,
+        query: &Query,
+    ) -> anyhow::Result<Forecast> {
+        let input = (self.configure)(input);
+        let other_client = self.other_client(&input, query);
         let Input {
             builder,
             now,
             options,
             about,
-        } = (self.configure)(input);
+        } = input;
         facts.kubectl_flags.clone_from(&self.kubectl_flags);
         for name in self.namespaces.iter().filter(|name| {
             facts
@@ -202,13 +230,8 @@ impl Forecaster<'_> {
                 .warnings
                 .push(Warning::new(WarningReason::UnusedSetting, message));
         }
-        // The forecast reports an invalid selection.
-        let clients = self
-            .is_client_default
-            .then(|| clients_of_nodes(&builder, &options, &self.query).unwrap_or_default());
-        let other_client = clients.as_deref().and_then(clients::other_client);
         facts.warnings.extend(other_client.clone());
-        let mut forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
+        let mut forecast = belay_forecast::forecast(builder, now, options, facts, query)
             .inspect_err(|_| (self.on_failure)(&about))?;
         forecast.input.other_client = other_client;
         Ok(Forecast {
@@ -216,4 +239,8 @@ impl Forecaster<'_> {
             ..forecast
         })
     }
+}
+
+fn combine(forecasts: Vec<Forecast>) -> anyhow::Result<Forecast> {
+    Forecast::combine(forecasts).context("no forecast was computed; this is a bug")
 }

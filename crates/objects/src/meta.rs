@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use belay_core::annotations::{
-    BETA_STORAGE_CLASS, BIND_COMPLETED, DELETION_COST, DISRUPTION_COST, IS_DEFAULT_CLASS, MIRROR,
-    SAFE_TO_EVICT, SCALE_DOWN_DISABLED, SELECTED_NODE,
+    BETA_STORAGE_CLASS, BIND_COMPLETED, CLUSTER_API_MACHINE, DELETION_COST, DISRUPTION_COST,
+    IS_DEFAULT_CLASS, MIRROR, SAFE_TO_EVICT, SCALE_DOWN_DISABLED, SELECTED_NODE, VPA_MARKS,
 };
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
@@ -192,7 +192,7 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 25] = [
+    pub const RETAINED_KEYS: [&str; 28] = [
         belay_core::annotations::ACCEPT_FINDINGS,
         managers::ARGO_CD_TRACKING_ID,
         managers::HELM_RELEASE_NAME,
@@ -210,6 +210,9 @@ impl Annotations {
         Self::TEMPLATE_GENERATION,
         DAEMON_SET_POD,
         SAFE_LOCAL_VOLUMES,
+        VPA_MARKS[0],
+        VPA_MARKS[1],
+        CLUSTER_API_MACHINE,
         node_group::CLUSTER_API_OWNER,
         node_group::OKE_POOL,
         node_group::OPENSHIFT_MACHINE,

@@ -3,6 +3,7 @@
 mod full_container;
 mod host_path;
 mod lifecycle;
+mod role;
 mod security;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use self::full_container::FullContainer;
 pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
-pub use self::security::{SecurityContext, SecurityLevel};
+pub use self::role::Role;
+pub use self::security::{SecurityContext, SecurityLevel, SecurityPolicy, SecurityViolations};
 use super::{
     Affinity, ConfigMapUse, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption,
     is_default, or_default,
@@ -253,6 +255,20 @@ impl PodSpec {
         }))
     }
 
+    /// Returns the longest sleep that a `preStop` hook declares. The hooks of all containers run concurrently.
+    pub fn pre_stop_sleep_seconds(&self) -> u32 {
+        let containers = self.containers.iter().chain(&self.init_containers);
+        containers
+            .filter_map(|container| container.lifecycle.pre_stop?.sleep_seconds)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns whether the pod is a well-known database, broker or cache.
+    pub fn keeps_data(&self) -> bool {
+        role::keeps_data(self.containers.iter().map(|container| container.role))
+    }
+
     /// Returns the name of the pod's scheduler, or an empty string for kube-scheduler's default profile.
     pub fn other_scheduler(&self) -> &str {
         if is_default_scheduler(&self.scheduler_name) {
@@ -300,6 +316,9 @@ pub struct Container {
     /// The autoscaler's flags that the planner reads, as `--name=value`. Empty for all other programs.
     #[serde(skip_serializing_if = "is_default")]
     pub args: Vec<String>,
+    /// What its image, name and ports show it to be.
+    #[serde(skip_serializing_if = "is_default")]
+    pub role: Option<Role>,
     /// The Services that its environment values and arguments can refer to.
     #[serde(skip)]
     pub services: Vec<ServiceDigest>,

@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use belay_objects::{
     DaemonSet, Event, InputContext, InputSource, InstanceType, KarpenterMetrics, Kind, Node,
-    NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityLevel,
+    NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityPolicy,
 };
 use foldhash::fast::RandomState;
 
@@ -123,11 +123,11 @@ impl Builder {
             Object::Node(node) => drop(self.nodes.insert(name, *node)),
             Object::Pod(pod) => self.add_pod(&pod),
             Object::Namespace(namespace) => {
-                let level = SecurityLevel::enforced_in(&namespace.metadata);
-                self.admission.security_levels.remove(&name);
+                let policy = SecurityPolicy::enforced_in(&namespace.metadata);
+                self.admission.security_policies.remove(&name);
                 self.admission
-                    .security_levels
-                    .extend(level.map(|level| (name.clone(), level)));
+                    .security_policies
+                    .extend(policy.map(|policy| (name.clone(), policy)));
                 let labels = labels(&mut self.names, &namespace.metadata.labels);
                 let name = self.names.intern(&name);
                 self.namespaces.insert(name, labels);

@@ -20,7 +20,7 @@ pub use budget::{Budget, BudgetCounts, Scale};
 pub use drift::{ClosedPool, Closure};
 pub use index::{BudgetIndex, NodeIndex, PodIndex};
 pub use model::{Model, Update};
-pub use state::{Placed, Refusal, State};
+pub use state::{Anchor, Placed, Refusal, State};
 
 pub use crate::scheduler::Obstacle;
 pub use targets::{Targets, check_selector, label_matcher, selected_nodes};

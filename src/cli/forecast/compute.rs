@@ -92,8 +92,9 @@ pub(super) async fn compute_all(
         .as_ref()
         .and_then(|header| header.taken_at)
         .filter(|_| !source.is_live());
-    let mut forecaster = Forecaster {
+    let forecaster = Forecaster {
         is_client_default: args.is_client_default() && !args.assume_cluster,
+        detects_client: args.evictor == Some(ClientChoice::Auto),
         query: args.query(),
         installation,
         at: args.input.at,
@@ -106,13 +107,9 @@ pub(super) async fn compute_all(
     if args.serve.is_some() {
         forecaster.ensure_listed(&cluster)?;
     }
-    let detects_client = args.evictor == Some(ClientChoice::Auto);
-    let mut forecasts = if detects_client && args.serve.is_some() {
+    let mut forecasts = if forecaster.detects_client && args.serve.is_some() {
         forecaster.for_each_client(cluster)?
     } else {
-        if detects_client {
-            forecaster.detect_client(&cluster)?;
-        }
         if let Some(base) = base {
             forecaster.install(&mut cluster, base)?;
         }

@@ -337,7 +337,7 @@ fn flag_that_the_client_does_not_support_is_rejected() {
 }
 
 #[tokio::test]
-async fn serve_forecasts_each_node_with_its_client() {
+async fn each_node_is_forecast_with_its_client() {
     let eks = "eks.amazonaws.com/nodegroup";
     let mixed = CLUSTER
         .replacen(eks, "cloud.google.com/gke-nodepool", 1)
@@ -370,13 +370,62 @@ async fn serve_forecasts_each_node_with_its_client() {
             let nodes: Vec<&str> = forecast.nodes.iter().map(|node| &*node.name).collect();
             format!("{}: {}", forecast.client().flag(), nodes.join(" "))
         };
-        let actual: Vec<String> = served(dump, flags)
-            .await
-            .unwrap()
-            .iter()
-            .map(describe)
-            .collect();
+        let parts = served(dump, flags).await.unwrap();
+        let actual: Vec<String> = parts.iter().map(describe).collect();
         assert_eq!(actual.join("; "), expected, "{flags}");
+
+        // Without --serve, one forecast has the same nodes and findings.
+        let combined = forecast_dump(dump, flags).await;
+        assert_eq!(
+            subjects(std::slice::from_ref(&combined)),
+            subjects(&parts),
+            "{flags}"
+        );
+        assert_eq!(
+            combined.input.other_client.is_some(),
+            parts.len() > 1,
+            "{flags}"
+        );
+    }
+}
+
+async fn forecast_dump(dump: &str, flags: &str) -> Forecast {
+    let directory = belay_testing::TempDir::new();
+    forecast_file(&directory.write("dump.yaml", dump), flags)
+        .await
+        .unwrap()
+}
+
+/// Returns the result of each node, and each finding's reason and workload.
+fn subjects(forecasts: &[Forecast]) -> std::collections::BTreeSet<String> {
+    let nodes = forecasts.iter().flat_map(|forecast| &forecast.nodes);
+    let findings = forecasts.iter().flat_map(|forecast| &forecast.findings);
+    nodes
+        .map(|node| format!("{:?} {}", node.result, node.name))
+        .chain(findings.map(|one| format!("{:?} {}", one.reason, one.workload)))
+        .collect()
+}
+
+#[tokio::test]
+async fn nodes_of_cluster_api_get_a_hint_unless_the_client_was_chosen() {
+    let node = r"---
+apiVersion: v1
+kind: Node
+metadata: {name: node-4, annotations: {cluster.x-k8s.io/machine: md-0-abcde}}
+";
+    let dump = format!(
+        "{}{node}",
+        CLUSTER.replace("eks.amazonaws.com/nodegroup", "pool")
+    );
+    for (flags, has_hint) in [
+        ("--all", true),
+        ("--evictor auto", true),
+        ("--evictor kubectl", false),
+        ("node-1", false),
+    ] {
+        let hint = forecast_dump(&dump, flags).await.input.other_client;
+        let names_client = hint.is_some_and(|one| one.message.contains("--evictor cluster-api"));
+        assert_eq!(names_client, has_hint, "{flags}");
     }
 }
 

@@ -74,6 +74,7 @@ fn pod_that_may_not_terminate_is_reported() -> anyhow::Result<()> {
     let unknown = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let unreachable = || web(&json!({})).edit("Node", "node-1", &unknown);
     let slow = || web(&json!({"spec": {"terminationGracePeriodSeconds": 7200}}));
+    let sleeping = json!({"spec": {"containers": [{"name": "main", "lifecycle": {"preStop": {"sleep": {"seconds": 600}}}}]}});
     let crowded = Dump::new()
         .deployment("web", &[1; 8])
         .budget("web", "web", &one_unavailable());
@@ -135,12 +136,17 @@ fn pod_that_may_not_terminate_is_reported() -> anyhow::Result<()> {
         (
             slow(),
             "node-1 --timeout 20m",
-            "Blocked Blocked:DrainOutlastsEvictor?",
+            "Completes Warning:DrainOutlastsEvictor?",
         ),
         (
             slow(),
             "node-1 --evictor talos",
-            "Blocked Blocked:DrainOutlastsEvictor?",
+            "Completes Warning:DrainOutlastsEvictor?",
+        ),
+        (
+            slow().edit("Pod", "", &sleeping),
+            "node-1 --evictor talos",
+            "Blocked Blocked:DrainOutlastsEvictor",
         ),
         (slow(), "node-1 --evictor eks --timeout 0", "Completes"),
         (
@@ -472,11 +478,12 @@ fn fix_is_a_command_only_if_it_is_safe() -> anyhow::Result<()> {
             true,
         ),
         (
-            db(&[1]),
+            single(&json!({})),
             "node-1",
             "Check first that the application supports a second replica",
             false,
         ),
+        (db(&[1]), "node-1", "Accept the downtime", false),
         (
             db(&[1, 1]),
             "node-1 --kubeconfig a'$b",

@@ -7,7 +7,7 @@ use belay_e2e::world::belay_binary;
 use serde_json::json;
 
 use super::dump::Dump;
-use super::generate::HOSTNAME;
+use super::generate::{HOSTNAME, ZONE};
 use super::output::workload_name;
 
 /// One report: its path on github.com, the cluster, the arguments, and the expected result, workload and reason.
@@ -92,8 +92,35 @@ fn stuck_drains() -> Vec<Report> {
     ]
 }
 
+/// Returns two StatefulSets on `node-1` that must share a zone. Only `db` has a volume, which is in that node's zone.
+fn pair_with_one_zonal_volume() -> Dump {
+    let term = json!({"topologyKey": ZONE, "labelSelector": {"matchLabels": {"app": "pair"}}});
+    let pod = json!({"metadata": {"labels": {"app": "pair"}},
+        "spec": {"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}});
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let in_zone =
+        json!({"matchExpressions": [{"key": ZONE, "operator": "In", "values": ["zone-1"]}]});
+    Dump::new()
+        .edit(
+            "Node",
+            "node-2",
+            &json!({"metadata": {"labels": {ZONE: "zone-1"}}}),
+        )
+        .stateful_set("db", &[1], &pod)
+        .stateful_set("peer", &[1], &pod)
+        .edit("Pod", "db", &json!({"spec": {"volumes": volumes}}))
+        .volume(&json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [in_zone]}}}))
+}
+
 fn outages() -> Vec<Report> {
     vec![
+        // The pod without a volume starts in another zone, where the other pod cannot follow it.
+        (
+            "aws/karpenter-provider-aws/issues/8914",
+            pair_with_one_zonal_volume(),
+            "node-1",
+            ["Completes", "db", "NoNodeForReplacement"],
+        ),
         // The budget's selector does not match the only pod, so the drain takes the service down.
         (
             "kubernetes/kubernetes/issues/48307",
@@ -148,6 +175,42 @@ fn public_reports_get_their_cause() -> anyhow::Result<()> {
         }
     }
     ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn defaults_of_healthy_operators_cause_no_certain_blocker() -> anyhow::Result<()> {
+    let binary = belay_binary()?;
+    let grace = |seconds: u32| json!({"spec": {"terminationGracePeriodSeconds": seconds}});
+    let healthy = || {
+        Dump::new()
+            .postgres(&[2, 3])
+            .edit("Pod", "pg", &grace(1800))
+            .stateful_set("queue", &[1, 2, 3], &grace(604_800))
+            .budget("queue", "queue", &json!({"maxUnavailable": 1}))
+            .deployment_with(
+                "operator",
+                &[1],
+                &json!({"spec": {"tolerations": [{"operator": "Exists"}]}}),
+            )
+    };
+    let closed =
+        healthy()
+            .deployment("web", &[1, 2])
+            .budget("web", "web", &json!({"maxUnavailable": 0}));
+
+    for (dump, expected) in [(healthy(), &[][..]), (closed, &["web"])] {
+        for client in ["kubectl", "eks", "aks", "gke"] {
+            let forecast = dump.forecast(&binary, &format!("--evictor {client}"))?;
+            let alerts: Vec<&str> = forecast
+                .findings
+                .iter()
+                .filter(|finding| finding.severity == "Blocked" && finding.certain)
+                .map(|finding| workload_name(&finding.workload))
+                .collect();
+            ensure!(alerts == expected, "{client}: {forecast:?}");
+        }
+    }
     Ok(())
 }
 

@@ -62,6 +62,8 @@ pub struct Rollout {
     pub flag: &'static str,
     /// The label of the nodes that the client upgrades.
     pub node_label: Option<&'static str>,
+    /// The annotations of the nodes that the client upgrades, if they have no such label.
+    pub node_annotations: &'static [&'static str],
     /// The number of new nodes that join before the nodes that they replace are drained.
     pub surge: u32,
     /// The longest interval between retries of a denied eviction. If it is not documented, kubectl's is assumed.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use belay_core::eviction::{ClientRules, Marker};
-use belay_core::{labels, node_pool};
+use belay_core::{annotations, labels, node_group, node_pool};
 
 use super::evictor::{
     Cordons, Evictor, Predictor, RetryLimit, Rollout, ScaleUpExemption, StuckPods, Upgrade, User,
@@ -41,6 +41,7 @@ const fn in_place(flag: &'static str) -> Rollout {
     Rollout {
         flag,
         node_label: None,
+        node_annotations: &[],
         surge: 0,
         retry_seconds: 5,
         forces: false,
@@ -270,6 +271,10 @@ pub(super) const CLUSTER_API: Evictor = Evictor {
         // The Cluster API book, "Machine deletion process".
         retry_seconds: 20,
         waits_until_empty: true,
+        node_annotations: &[
+            annotations::CLUSTER_API_MACHINE,
+            node_group::CLUSTER_API_OWNER,
+        ],
         ..replacing("cluster-api")
     }),
     ..DEFAULT

@@ -241,6 +241,11 @@ impl HumanReadable for Proposal {
                 "",
                 &rows.collect::<Vec<_>>(),
             );
+            for name in prompt::handover_names(handovers, |one| one.keeps_data) {
+                page.bullet(&format!(
+                    "{name} keeps data, which two copies would split. See --skip-handover."
+                ));
+            }
         }
         if !skipped.is_empty() {
             page.gap();

@@ -59,7 +59,8 @@ impl Candidates<'_> {
                         fields: vec![Field::AlwaysAllow],
                     }]
                 };
-                Vec::from_iter(self.budgets().next().map(patch))
+                let budget = self.budgets().next();
+                Vec::from_iter(budget.filter(|it| !self.always_allows(*it)).map(patch))
             }
             (_, FindingReason::JobInterrupted) if facts.kind == WorkloadKind::Job => {
                 vec![vec![Change::AwaitJob { workload }]]
@@ -97,6 +98,11 @@ impl Candidates<'_> {
         self.pods()
             .flat_map(|pod| self.inventory.budgets.of(pod))
             .copied()
+    }
+
+    fn always_allows(&self, budget: BudgetIndex) -> bool {
+        let spec = &self.inventory.budget(budget).object.spec;
+        spec.unhealthy_pod_eviction_policy == "AlwaysAllow"
     }
 
     /// The handover comes last, because it needs the webhook.
@@ -196,7 +202,7 @@ impl Candidates<'_> {
         };
         let fields = [
             (!is_set).then_some(limit),
-            (!selected.is_healthy).then_some(Field::AlwaysAllow),
+            (!selected.is_healthy && !self.always_allows(budget)).then_some(Field::AlwaysAllow),
         ];
         let fields: Vec<Field> = fields.into_iter().flatten().collect();
         (!fields.is_empty()).then_some(Change::PatchBudget { budget, fields })
@@ -270,8 +276,7 @@ impl Candidates<'_> {
             ..
         } = *self;
         let facts = &inventory.workloads[workload];
-        let is_safe = facts.exclusive_claim.is_none()
-            && risk_of_second_replica(inventory, workload).is_none();
+        let is_safe = facts.exclusive_claim.is_none() && risk_of_second_replica(facts).is_none();
         let is_scalable = facts.kind.resource().is_some()
             && !facts.is_inferred
             && facts.autoscaler.as_ref().is_none_or(|one| !one.is_paused);

@@ -58,7 +58,7 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String
 pub(super) fn is_partial(inventory: &Inventory<'_>, fix: &[Change]) -> bool {
     fix.iter().any(|change| match change {
         Change::AddReplica { .. } | Change::Spread { .. } => true,
-        Change::OptIn { workload } => !can_annotate(inventory, *workload),
+        Change::OptIn { workload } => needs_opt_in_document(inventory, *workload),
         Change::CreateBudget { .. }
         | Change::PatchBudget { .. }
         | Change::AllowRestart { .. }
@@ -73,6 +73,10 @@ pub(super) fn can_annotate(inventory: &Inventory<'_>, workload: usize) -> bool {
     !inventory.has_manifests()
         && !inventory.lacks_managers
         && manager.is_none_or(Manager::preserves_added_annotations)
+}
+
+fn needs_opt_in_document(inventory: &Inventory<'_>, workload: usize) -> bool {
+    !inventory.workloads[workload].has_opted_in && !can_annotate(inventory, workload)
 }
 
 /// Returns the document that adds the handover annotation.
@@ -138,7 +142,7 @@ fn patch(inventory: &Inventory<'_>, change: &Change) -> Option<Patch> {
         Change::AllowRestart { budget } => {
             Some(of_budget(inventory, *budget, &[Field::ONE_UNAVAILABLE]))
         }
-        Change::OptIn { workload } if !can_annotate(inventory, *workload) => {
+        Change::OptIn { workload } if needs_opt_in_document(inventory, *workload) => {
             let workload = &inventory.workloads[*workload];
             Some(Patch {
                 head: opt_in(workload)?,

@@ -14,6 +14,8 @@ use crate::report::{BelayState, OptIn};
 const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
 const TWO_COPIES: &str =
     "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
+const INSTALL_WEBHOOK: &str =
+    "# Install the Belay webhook. The workload has opted in to handovers, which need it.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
                               # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
 const ADD_OBJECTS: &str = "# Merge or add these objects, or set the equivalent chart values:";
@@ -43,6 +45,11 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
 
 /// Returns the lines that offer a handover instead of the fix's second replica.
 pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String> {
+    if let [Change::AddReplica { workload }, ..] = fix
+        && inventory.workloads[*workload].has_opted_in
+    {
+        return Some("\n# Or keep one replica, and install the webhook for its opt-in.".to_owned());
+    }
     let webhook = if inventory.belay == BelayState::NotInstalled {
         ", install the webhook,"
     } else {
@@ -85,6 +92,9 @@ impl Change {
             Self::DeleteBudgets { deleted, kept } => {
                 Some(delete_budgets(inventory, deleted, *kept))
             }
+            Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => {
+                Some(INSTALL_WEBHOOK.to_owned())
+            }
             Self::OptIn { workload } => annotate(inventory, *workload)
                 .map(|command| format!("{}\n{command}", handover_notes(inventory.belay))),
             Self::AwaitJob { workload } => {
@@ -94,11 +104,7 @@ impl Change {
                         namespace, name, ..
                     },
                 ) = (&inventory.kubectl, Target::new(inventory, *workload));
-                let advice = fixes::job_interrupted(
-                    &inventory.workloads[*workload],
-                    false,
-                    inventory.is_standalone,
-                );
+                let advice = fixes::job_interrupted(inventory, *workload, false);
                 Some(format!(
                     "{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h"
                 ))
@@ -120,6 +126,7 @@ impl Change {
                 }
             }),
             Self::PatchBudget { .. } => None,
+            Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => Some(INSTALL_WEBHOOK.to_owned()),
             Self::OptIn { workload } if !manifest::can_annotate(inventory, *workload) => Some(handover_notes(inventory.belay)),
             Self::DeleteBudgets { .. } | Self::OptIn { .. } | Self::AwaitJob { .. } => {
                 self.command(inventory).map(|text| format!("# Also run:\n{}", fixes::without_commands(&text)))
@@ -219,8 +226,11 @@ pub fn handover_notes(belay: BelayState) -> String {
     }
 }
 
-/// Returns the opt-in of a workload, without comments.
+/// Returns the opt-in of a workload, without comments. `None` if it already has one.
 pub(super) fn opt_in(inventory: &Inventory<'_>, workload: usize) -> Option<OptIn> {
+    if inventory.workloads[workload].has_opted_in {
+        return None;
+    }
     match annotate(inventory, workload) {
         Some(command) => Some(OptIn::Command(command)),
         None => manifest::opt_in(&inventory.workloads[workload]).map(OptIn::Manifest),

@@ -6,6 +6,7 @@ use belay_plan_types::Reason;
 use belay_simulate::drain::Obstacle;
 
 use super::{comment, new_nodes_hint};
+use crate::facts::Workload;
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 
@@ -92,13 +93,18 @@ pub(crate) fn downtime(
     let obstacle = obstacle.filter(|obstacle| *obstacle != Obstacle::Volume || !gets_new_volume);
     // Without a node for the replacement, more replicas remain Pending, and a budget or a handover blocks the drain.
     let placement = obstacle.map(|obstacle| no_node(inventory, obstacle, outage.is_some()));
-    match (placement, claim.map(exclusive_claim), outage) {
+    // Sharing a volume between two copies of a database corrupts it.
+    let storage = match claim {
+        Some(name) if !workload.keeps_data => Some(exclusive_claim(name)),
+        _ => None,
+    };
+    match (placement, storage, outage) {
         (Some(placement), Some(storage), _) => format!("{placement}\n{storage}"),
         (Some(fix), None, _) | (None, Some(fix), _) => fix,
-        (None, None, Some(scope)) => singleton_advice(inventory, index)
+        (None, None, Some(scope)) => singleton_advice(workload)
             .unwrap_or_else(|| outage_downtime(inventory, index, scope.topology_key())),
         (None, None, None) => {
-            singleton_advice(inventory, index).unwrap_or_else(|| drain_downtime(inventory, index))
+            singleton_advice(workload).unwrap_or_else(|| drain_downtime(inventory, index))
         }
     }
 }
@@ -112,25 +118,25 @@ fn exclusive_claim(name: &str) -> String {
 }
 
 /// Returns the advice for a single replica that cannot simply be doubled.
-fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
-    let risk = risk_of_second_replica(inventory, index)
-        .filter(|_| inventory.workloads[index].lacks_second_replica())?;
+fn singleton_advice(workload: &Workload) -> Option<String> {
+    let risk = risk_of_second_replica(workload).filter(|_| workload.lacks_second_replica())?;
     Some(comment(&format!(
         "Accept the downtime, or use the application's high-availability mode. {risk}"
     )))
 }
 
 /// Returns why a second replica can harm the application, if the input shows a reason.
-pub(crate) fn risk_of_second_replica(
-    inventory: &Inventory<'_>,
-    index: usize,
-) -> Option<&'static str> {
-    let workload = &inventory.workloads[index];
-    if workload.is_recreated {
-        Some("The strategy Recreate indicates that two pods must not run together.")
-    } else if workload.is_stateful_set() && inventory.has_volumes(index) {
+pub(crate) fn risk_of_second_replica(workload: &Workload) -> Option<&'static str> {
+    if workload.keeps_data {
         Some(
-            "A second replica starts with an empty volume, so the application must be configured to replicate its data.",
+            "The pod's image or port indicates that it keeps data, which a second copy would split.",
+        )
+    } else if workload.is_recreated {
+        Some("The strategy Recreate indicates that two pods must not run together.")
+    } else if workload.is_stateful_set() {
+        Some(
+            "A StatefulSet's second pod starts without the data of the first, so the application must be configured to \
+             replicate it.",
         )
     } else {
         None
@@ -142,7 +148,10 @@ fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
         .members(index)
         .iter()
         .find_map(|pod| inventory.budgets.of(*pod).first());
-    comment(if inventory.workloads[index].lacks_second_replica() {
+    let is_single = inventory.workloads[index].lacks_second_replica();
+    comment(if is_single && budget.is_some() {
+        "Accept the restart, or run two replicas if the application supports that."
+    } else if is_single {
         "Accept the restart, or run two replicas with a PodDisruptionBudget if the application supports that."
     } else if inventory
         .members(index)
@@ -162,12 +171,7 @@ fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
 }
 
 fn outage_downtime(inventory: &Inventory<'_>, index: usize, topology_key: &str) -> String {
-    if inventory.workloads[index].is_stateful_set() && inventory.has_volumes(index) {
-        comment(&format!(
-            "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
-             recreate one member at a time with a new volume in another place."
-        ))
-    } else if inventory
+    if inventory
         .members(index)
         .iter()
         .any(|pod| inventory.model.has_required_spread(*pod, topology_key))
@@ -175,6 +179,11 @@ fn outage_downtime(inventory: &Inventory<'_>, index: usize, topology_key: &str) 
         comment(
             "The pods are already spread. Add replicas or failure domains, or let the budget allow the loss of one domain.",
         )
+    } else if inventory.workloads[index].is_stateful_set() && inventory.has_volumes(index) {
+        comment(&format!(
+            "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
+             recreate one member at a time with a new volume in another place."
+        ))
     } else {
         comment(&format!(
             "Accept the downtime, or run enough replicas and nodes to spread the pods by {topology_key}."

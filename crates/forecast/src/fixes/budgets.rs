@@ -3,7 +3,7 @@
 use belay_core::operators::Operator;
 use belay_simulate::drain::{BudgetIndex, PodIndex};
 
-use super::{comment, new_nodes_hint, safe};
+use super::{comment, new_nodes_hint, risk_of_second_replica, safe};
 use crate::inventory::Inventory;
 
 pub(crate) const USED_BY_UNHEALTHY: &str =
@@ -25,9 +25,14 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
         ));
     }
     if object.operator() == Some(Operator::CloudNativePg) {
-        return comment(
-            "CloudNativePG needs a healthy standby to promote. Set spec.instances of the Cluster to at least 2.",
-        );
+        let remedy = if inventory.is_single_instance(pod) {
+            "Set spec.instances of the Cluster to at least 2."
+        } else {
+            "Repair the standbys, which are not ready."
+        };
+        return comment(&format!(
+            "CloudNativePG needs a healthy standby to promote. {remedy}"
+        ));
     }
     if inventory.runs_to_completion(pod) {
         return comment(
@@ -49,7 +54,10 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
         "replace the limit with maxUnavailable: 1 in PodDisruptionBudget {}",
         safe(&object.metadata.name)
     );
-    let scale = if inventory.workloads[index].autoscaler.is_some() {
+    let workload = &inventory.workloads[index];
+    let scale = if workload.lacks_second_replica() && risk_of_second_replica(workload).is_some() {
+        "Use the application's high-availability mode"
+    } else if workload.autoscaler.is_some() {
         "Raise the autoscaler's minimum"
     } else {
         "Add replicas if the application supports them"

@@ -132,7 +132,13 @@ impl Run<'_> {
                     fixes::allows_none(inventory, pod, budget),
                 )
             });
-            return (key.1, !usage.is_size_uncertain);
+            // The input does not show whether `forceUpgrade` skips the check of AKS (Azure/AKS#4860), after which the
+            // operator opens the budget.
+            let may_open = inventory.operator_of(pod).is_some()
+                && self
+                    .drain_of(pod)
+                    .is_some_and(|drain| drain.rollout.rejects_closed_budgets);
+            return (key.1, !usage.is_size_uncertain && !may_open);
         }
         let healthy = self.health.healthy_pods(budget);
         let is_certain = !usage.is_unsettled && !usage.is_size_uncertain;

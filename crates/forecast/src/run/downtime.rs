@@ -101,7 +101,7 @@ impl Run<'_> {
             .possible_overlap(pod)
             .filter(|_| !self.hold_covers_recovery(pod))
         {
-            let downtime = Downtime::with_startup(overlap, inventory.startup_seconds(pod));
+            let downtime = Downtime::between(inventory.shortest_restart_seconds(pod), overlap);
             self.findings
                 .add_downtime((workload, reason), Some(downtime));
             self.findings.fewest_ready[workload] = 0;
@@ -153,9 +153,15 @@ impl Run<'_> {
 
     /// Returns the length of a shortage that started at `since`, and that the replacement of `pod` ends now.
     fn downtime_since(&self, since: u64, pod: PodIndex) -> Downtime {
+        let replica = self.replica(pod);
+        let sleep_ends = replica.removal.map_or(0, |removal| {
+            removal.second + self.inventory.shortest_stop_seconds(pod)
+        });
         Downtime {
             seconds: self.now - since,
-            grace_seconds: self.replica(pod).awaited_grace_until.saturating_sub(since),
+            grace_seconds: replica
+                .awaited_grace_until
+                .saturating_sub(since.max(sleep_ends)),
         }
     }
 

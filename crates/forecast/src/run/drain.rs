@@ -86,6 +86,9 @@ impl Run<'_> {
     ) -> (u64, Option<LongestWait>) {
         let model = self.inventory.model;
         self.is_racing = client.parallel > 1;
+        if !are_named {
+            self.unordered_nodes.extend(model.targets());
+        }
         self.continue_input();
         self.report_stranded_pods();
         let mut surge_nodes = model

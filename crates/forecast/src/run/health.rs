@@ -83,6 +83,8 @@ pub(super) struct Replica {
     pub(super) is_certain: bool,
     /// The node on which the previous pod is still terminating.
     pub(super) terminating_on: Option<NodeIndex>,
+    /// When the previous pod is gone.
+    pub(super) gone_at: u64,
     /// The number of removals so far.
     pub(super) generation: u32,
     /// When the pod is ready according to the fast clock.

@@ -98,11 +98,11 @@ impl Run<'_> {
 
     /// Returns whether the pod has a hold that is long enough for one member to become available.
     pub(super) fn hold_covers_recovery(&self, pod: PodIndex) -> bool {
-        let min_ready = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
-        let hold = self.inventory.pod(pod).member_hold.as_ref();
-        hold.is_some_and(|hold| {
-            self.restart_seconds(pod) + min_ready <= u64::from(hold.limit_seconds)
-        })
+        let inventory = self.inventory;
+        let recovery = inventory.shortest_restart_seconds(pod)
+            + u64::from(inventory.workload_of(pod).min_ready_seconds);
+        let hold = inventory.pod(pod).member_hold.as_ref();
+        hold.is_some_and(|hold| recovery <= u64::from(hold.limit_seconds))
     }
 
     /// Returns whether this eviction can follow that of another member too early. The simulated times do not matter,
@@ -149,8 +149,10 @@ impl Run<'_> {
             return;
         }
         let workload = inventory.pod(pod).workload;
-        let downtime =
-            Downtime::with_startup(self.restart_seconds(pod), inventory.startup_seconds(pod));
+        let downtime = Downtime::between(
+            inventory.shortest_restart_seconds(pod),
+            self.restart_seconds(pod),
+        );
         let fewest = self.health.ready_pods(workload) - together;
         let last_pod = inventory.downtime_reason(pod).filter(|_| fewest == 0);
         let quorum = inventory
@@ -183,6 +185,8 @@ impl Run<'_> {
     }
 
     fn restart_seconds(&self, pod: PodIndex) -> u64 {
-        u64::from(self.inventory.pod(pod).grace_seconds) + self.inventory.startup_seconds(pod)
+        let timeout = self.drain_of(pod).and_then(|drain| drain.timeout);
+        let grace = u64::from(self.inventory.pod(pod).grace_seconds);
+        grace.min(timeout.unwrap_or(u64::MAX)) + self.inventory.startup_seconds(pod)
     }
 }

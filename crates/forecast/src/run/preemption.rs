@@ -23,14 +23,15 @@ impl Run<'_> {
             return Some((self.state.place_alongside(pod)?, 0));
         };
         self.replace_victims(pod, origin, node, &victims);
-        let grace_periods = victims
+        let longest_stop = victims
             .iter()
-            .map(|victim| u64::from(self.inventory.pod(*victim).grace_seconds));
+            .map(|victim| self.victim_stop_seconds(*victim, origin))
+            .max();
         let placed = Placed {
             is_only_choice: false,
             ..self.state.place_alongside(pod)?
         };
-        Some((placed, grace_periods.max().unwrap_or(0)))
+        Some((placed, longest_stop.unwrap_or(0)))
     }
 
     fn replace_victims(

@@ -81,7 +81,11 @@ impl Run<'_> {
         match cause {
             Cause::NodeDeleted => {}
             // The victim's capacity is already reserved for the preempting pod.
-            Cause::Preempted { .. } => self.schedule(grace_ends, pod, EventKind::VictimGone),
+            Cause::Preempted { origin } => {
+                let gone = second + self.victim_stop_seconds(pod, origin);
+                self.replica_mut(pod).gone_at = gone;
+                self.schedule(gone, pod, EventKind::VictimGone);
+            }
             _ => {
                 self.replica_mut(pod).terminating_on = Some(node);
                 self.schedule_termination(pod, node, cause, grace_ends);
@@ -257,6 +261,7 @@ impl Run<'_> {
         let Some((placed, victims_gone)) = placed else {
             return false;
         };
+        self.check_affinity(pod);
         let startup = victims_gone.max(self.volume_wait(pod, placed.node))
             + self.startup_seconds(pod, placed);
         self.note_startup(pod, startup);
@@ -280,8 +285,8 @@ impl Run<'_> {
     fn awaited_grace_until(&self, pod: PodIndex, node: NodeIndex) -> u64 {
         match self.replica(pod).removal {
             Some(removal) if removal.cause != Cause::NodeDeleted => {
-                let grace_ends = removal.second + u64::from(self.inventory.pod(pod).grace_seconds);
-                grace_ends.min(self.now + self.volume_wait(pod, node))
+                let can_start_at = self.now + self.volume_wait(pod, node);
+                self.replica(pod).gone_at.min(can_start_at)
             }
             _ => 0,
         }
@@ -295,9 +300,9 @@ impl Run<'_> {
             .filter(|_| self.inventory.has_exclusive_volume(pod))
         {
             Some(removal) if removal.cause == Cause::NodeDeleted => DETACH_SECONDS,
-            Some(removal) if removal.node != node => (removal.second
-                + u64::from(self.inventory.pod(pod).grace_seconds))
-            .saturating_sub(self.now),
+            Some(removal) if removal.node != node => {
+                self.replica(pod).gone_at.saturating_sub(self.now)
+            }
             _ => 0,
         }
     }

@@ -224,6 +224,7 @@ impl Run<'_> {
                     workload: workload.clone(),
                     by_webhook,
                     has_service: inventory.workload_of(pod).has_service(),
+                    keeps_data: inventory.workload_of(pod).keeps_data,
                 });
             }
             if row.entry == 0 {

@@ -1,4 +1,4 @@
-//! Decides when a deleted pod is gone, and reports the pods that outlast their drain.
+//! Decides when a deleted pod is gone, and reports the pods that never terminate.
 
 use belay_decide::evictors::StuckPods;
 use belay_simulate::drain::{NodeIndex, PodIndex};
@@ -53,9 +53,11 @@ impl Run<'_> {
         let gone = if termination.is_stuck() {
             self.give_up_on(pod, node, grace_ends)
         } else {
-            self.limit_grace(pod, node, cause, grace_ends)
+            self.assume_exit(pod, node, cause, grace_ends)
         };
-        self.schedule(gone.max(self.now), pod, EventKind::Gone(node));
+        let gone = gone.max(self.now);
+        self.replica_mut(pod).gone_at = gone;
+        self.schedule(gone, pod, EventKind::Gone(node));
     }
 
     pub(super) fn finish_termination(&mut self, pod: PodIndex, node: NodeIndex) {
@@ -129,55 +131,6 @@ impl Run<'_> {
             self.set_outcome(pod, PodOutcome::Blocked);
         }
         gone
-    }
-
-    /// Reports a grace period that ends after the client's timeout. Returns the earlier of the two times.
-    fn limit_grace(
-        &mut self,
-        pod: PodIndex,
-        node: NodeIndex,
-        cause: Cause,
-        grace_ends: u64,
-    ) -> u64 {
-        let Some(drain) = self.drains.get_mut(&node) else {
-            return grace_ends;
-        };
-        if let Some(limit) = drain.rollout.max_grace_seconds {
-            return grace_ends.min(self.now + u64::from(limit));
-        }
-        let Some(timeout) = drain.timeout else {
-            return grace_ends;
-        };
-        if matches!(cause, Cause::Forced | Cause::Assumed) {
-            return grace_ends.min(self.now.saturating_add(timeout));
-        }
-        let (end, forces) = (drain.start.saturating_add(timeout), drain.forces);
-        if grace_ends <= end {
-            return grace_ends;
-        }
-        drain.fail();
-        let inventory = self.inventory;
-        let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
-        let grace = u64::from(inventory.pod(pod).grace_seconds);
-        self.findings.describe(key, || {
-            (
-                messages::grace_outlasts(&inventory.pod_name(pod), grace, timeout, forces),
-                fixes::RAISE_TIMEOUT.to_owned(),
-            )
-        });
-        // Most pods exit long before their grace period ends.
-        self.report_as(
-            if forces {
-                Severity::Warning
-            } else {
-                Severity::Blocked
-            },
-            pod,
-            key.1,
-            node,
-            false,
-        );
-        end
     }
 
     fn report_termination(

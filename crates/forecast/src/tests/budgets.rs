@@ -118,7 +118,7 @@ fn only_a_forced_deletion_causes_downtime() {
         (
             super::client("gke"),
             NodeResult::Forced,
-            Some(3630),
+            Some(3600),
             vec![(BudgetAllowsNone, true), (NoReplicaLeft, true)],
         ),
     ];

@@ -42,12 +42,8 @@ fn shared_read_write_once_claim_rules_out_a_second_replica() {
         outage(OutageScope::Node),
         outage(OutageScope::Zone),
     ] {
-        for (kind, claim) in [
-            (Deployment, Some("data")),
-            (Deployment, None),
-            (PARALLEL, None),
-        ] {
-            let cluster = Cluster::new(3).workload(kind, "web", &[1]);
+        for claim in [Some("data"), None] {
+            let cluster = Cluster::new(3).web(&[1]);
             let cluster =
                 cluster.with(|facts| facts.workloads[0].exclusive_claim = claim.map(str::to_owned));
             let fix = downtime_fix(cluster, &query);
@@ -147,4 +143,108 @@ fn fix_that_relaxes_the_budget_of_the_only_pod_states_the_downtime() {
         fix.contains("This accepts downtime") && fix.contains("stops the only pod"),
         "{fix}"
     );
+}
+
+#[test]
+fn workload_that_keeps_data_gets_no_second_replica() {
+    let stateful_set = Cluster::new(3).workload(PARALLEL, "web", &[1]);
+    let cache = Cluster::new(3)
+        .web(&[1])
+        .with(|facts| facts.workloads[0].keeps_data = true);
+    let database = cache
+        .clone()
+        .with(|facts| facts.workloads[0].exclusive_claim = Some("data".into()));
+
+    for cluster in [stateful_set, cache, database] {
+        for query in [upgrade(), outage(OutageScope::Node)] {
+            let fix = downtime_fix(cluster.clone(), &query);
+            assert!(
+                fix.starts_with("# Accept the downtime, or use the application's"),
+                "{fix}"
+            );
+        }
+        let blocked = cluster.max_unavailable(0).drain(&["n1"]).findings.remove(0);
+        assert!(
+            blocked.fix.contains("This accepts downtime"),
+            "{}",
+            blocked.fix
+        );
+    }
+}
+
+#[test]
+fn no_fix_suggests_what_the_workload_already_has() {
+    struct Case {
+        cluster: Cluster,
+        query: Query,
+        existing: &'static str,
+    }
+    let term = json!({"topologyKey": HOSTNAME, "labelSelector": {"matchLabels": {"app": "web"}}});
+    let apart = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}});
+    let tolerant =
+        |limit: u32| json!({"maxUnavailable": limit, "unhealthyPodEvictionPolicy": "AlwaysAllow"});
+    let opted_in = |nodes: &[usize]| {
+        Cluster::new(3).web(nodes).with(|facts| {
+            facts.workloads[0].opt_in = Some(super::DETACH);
+            facts.workloads[0].has_opted_in = true;
+        })
+    };
+    let unready = |cluster: Cluster| cluster.with(|facts| facts.pods[1].is_ready = false);
+
+    let cases = [
+        Case {
+            cluster: Cluster::new(3).with_spec(Deployment, "web", &[1], &apart),
+            query: outage(OutageScope::Node),
+            existing: "topologySpreadConstraints",
+        },
+        Case {
+            cluster: unready(Cluster::new(3).web(&[1, 2, 3]).budget("web", tolerant(0))),
+            query: upgrade(),
+            existing: "AlwaysAllow",
+        },
+        Case {
+            cluster: opted_in(&[1]),
+            query: upgrade(),
+            existing: "belay.dev/handover",
+        },
+        Case {
+            cluster: opted_in(&[1]).with(|facts| facts.workloads[0].is_inferred = true),
+            query: upgrade(),
+            existing: "belay.dev/handover",
+        },
+        Case {
+            cluster: unready(
+                Cluster::new(3)
+                    .web(&[1, 2])
+                    .budget("web-primary", json!({"minAvailable": 2})),
+            )
+            .with(|facts| facts.pods[0].is_ready = false),
+            query: upgrade(),
+            existing: "spec.instances",
+        },
+        Case {
+            cluster: Cluster::new(3).web(&[1]).with(|facts| {
+                facts.workloads[0].local_load_balancer = Some("web".into());
+                facts.pods[0].sleep_seconds = 20;
+            }),
+            query: upgrade(),
+            existing: "sleep in preStop",
+        },
+    ];
+    for Case {
+        cluster,
+        query,
+        existing,
+    } in cases
+    {
+        let findings = cluster.run(&query).unwrap().findings;
+        assert!(!findings.is_empty(), "{existing}");
+        for finding in findings {
+            assert!(
+                !finding.fix.replace("\n# ", " ").contains(existing),
+                "{}",
+                finding.fix
+            );
+        }
+    }
 }

@@ -234,8 +234,9 @@ impl Handovers {
                 let held = groups
                     .iter()
                     .find_map(|group| handover(&index, installation, &group.sample, now));
-                // With `Recreate`, a handover still interrupts the workload.
-                workload.opt_in = held.filter(|held| !held.stops_first);
+                // With `Recreate`, a handover still interrupts the workload. Two copies of a data store split its data.
+                workload.opt_in = held.filter(|held| !held.stops_first && !workload.keeps_data);
+                workload.has_opted_in = deployment.handover.as_deref() == Some(OPT_IN);
                 let detached = workload.opt_in.filter(|held| held.mode == Mode::Detach);
                 workload.standalone = detached.map(|held| {
                     standalone::check_spec(deployment)

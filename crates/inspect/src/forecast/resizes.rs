@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::HashMap;
 
+use belay_core::annotations::VPA_MARKS;
 use belay_objects::{Container, Pod, PodSpec, RelatedKind};
 use belay_simulate::Builder;
 use belay_snapshot::Related;
@@ -26,6 +27,13 @@ impl Resizes {
         else {
             return false;
         };
+        // The Vertical Pod Autoscaler's admission controller gives the replacement the same recommendation.
+        if VPA_MARKS
+            .iter()
+            .any(|key| pod.metadata.annotation(key).is_some())
+        {
+            return false;
+        }
         let key = [&owner.kind, &pod.metadata.namespace, &owner.name].map(String::clone);
         let Some(declared) = self.templates.get_or_init(|| templates(related)).get(&key) else {
             return false;

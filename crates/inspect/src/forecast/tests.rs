@@ -1,3 +1,4 @@
+mod containers;
 mod control_planes;
 mod drain_plan;
 mod members;

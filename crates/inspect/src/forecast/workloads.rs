@@ -88,7 +88,8 @@ impl Workloads {
             .copied()
             .unwrap_or(self.tracked.len());
         if position == self.tracked.len() {
-            let first = self.track(&key, &pod.metadata);
+            let mut first = self.track(&key, &pod.metadata);
+            first.workload.keeps_data = pod.spec.keeps_data();
             self.tracked.push(first);
             self.positions.insert(key, position);
         }

@@ -1,7 +1,9 @@
 //! Finds the eviction client that upgrades the selected nodes.
 
 use belay_core::labels::EKS_COMPUTE_TYPE;
-use belay_forecast::{Drain, EvictionClient, Forecast, NodeSelection, Query, clients_of_nodes};
+use belay_forecast::{
+    Drain, EvictionClient, NodeSelection, Query, client_of_annotations, clients_of_nodes,
+};
 use belay_objects::Kind;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
@@ -12,68 +14,57 @@ use super::Forecaster;
 use crate::input::Input;
 
 impl Forecaster<'_> {
-    /// Sets the client that the labels of the selected nodes identify, if any. Fails if they identify several.
-    pub fn detect_client(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
-        let clients = self.clients(&self.nodes(cluster)?)?;
+    /// Returns one query for each eviction client. kubectl drains the nodes that identify no client.
+    /// Named nodes and pools cannot be divided, so this fails if they have several clients.
+    pub(super) fn queries_by_client(&self, cluster: &Cluster) -> anyhow::Result<Vec<Query>> {
+        let drain = match &self.query {
+            Query::Drain(drain) if self.detects_client => drain,
+            query => return Ok(vec![query.clone()]),
+        };
+        let nodes = self.nodes(cluster)?;
+        let clients = clients_of_nodes(&nodes.builder, &nodes.options, &self.query)
+            .inspect_err(|_| (self.on_failure)(&nodes.about))?;
+
+        let queries = divide(drain, &clients, &nodes);
+        if !queries.is_empty() {
+            return Ok(queries);
+        }
         anyhow::ensure!(
             clients.len() <= 1,
             "the selected nodes have several eviction clients; repeat the command for each, with your other flags:\n  {}",
             commands(&clients).join("\n  ")
         );
-        if let (Query::Drain(drain), Some(client)) = (&mut self.query, clients.first()) {
-            drain.client = *client;
-        }
-        Ok(())
+        Ok(vec![Query::Drain(Drain {
+            client: clients.first().copied().unwrap_or_default(),
+            ..drain.clone()
+        })])
     }
 
-    /// Forecasts the nodes of each client separately. kubectl drains the nodes that identify no client.
-    /// Named nodes and pools cannot be divided, so they must have one client.
-    pub fn for_each_client(mut self, cluster: Cluster) -> anyhow::Result<Vec<Forecast>> {
-        let queries = self.queries_by_client(&self.nodes(&cluster)?)?;
-        if queries.is_empty() {
-            self.detect_client(&cluster)?;
-            return Ok(vec![self.unchanged(cluster)?]);
+    /// Returns the warning that the nodes identify another client, if the user did not choose kubectl.
+    pub(super) fn other_client(&self, input: &Input, query: &Query) -> Option<Warning> {
+        let is_kubectl =
+            matches!(query, Query::Drain(drain) if drain.client == EvictionClient::default());
+        if !is_kubectl || !(self.is_client_default || self.detects_client) {
+            return None;
         }
-        let mut forecasts = Vec::new();
-        for (cluster, query) in std::iter::repeat_n(cluster, queries.len()).zip(queries) {
-            self.query = query;
-            forecasts.push(self.unchanged(cluster)?);
-        }
-        Ok(forecasts)
-    }
 
-    fn queries_by_client(&self, nodes: &Input) -> anyhow::Result<Vec<Query>> {
-        let Query::Drain(drain) = &self.query else {
-            return Ok(Vec::new());
+        // The forecast reports an invalid selection.
+        let clients = clients_of_nodes(&input.builder, &input.options, query).ok()?;
+        let evidence = match clients[..] {
+            [] => {
+                let client = client_of_annotations(&input.builder, &input.options, query)?;
+                format!("annotations identify {}", advice(client))
+            }
+            [client] => format!("labels identify {}", advice(client)),
+            _ => format!(
+                "labels identify other eviction clients. With your other flags, run `{}`",
+                commands(&clients).join("` and `")
+            ),
         };
-        let selection = match &drain.nodes {
-            NodeSelection::All => "",
-            NodeSelection::Selector(selector) => selector,
-            NodeSelection::Named(_) | NodeSelection::Pools(_) => return Ok(Vec::new()),
-        };
-        let clients = self.clients(nodes)?;
-        // No upgrade drains a Fargate node, and the replacement of its pod gets a new one.
-        let without_fargate = format!("{EKS_COMPUTE_TYPE}!=fargate");
-        let queries = clients
-            .iter()
-            .copied()
-            .chain([EvictionClient::default()])
-            .map(|client| {
-                let terms = [selection, &client.node_selector(&clients), &without_fargate];
-                let terms: Vec<&str> = terms
-                    .into_iter()
-                    .filter(|term| !term.trim().is_empty())
-                    .collect();
-                let nodes = NodeSelection::Selector(terms.join(","));
-                Query::Drain(Drain {
-                    nodes,
-                    client,
-                    ..drain.clone()
-                })
-            });
-        let selects_nodes =
-            |query: &Query| clients_of_nodes(&nodes.builder, &nodes.options, query).is_ok();
-        Ok(queries.filter(selects_nodes).collect())
+        Some(Warning::new(
+            WarningReason::AssumedSetting,
+            format!("This assumes kubectl drain, but the node {evidence}."),
+        ))
     }
 
     /// Returns the objects that a selection of nodes depends on.
@@ -93,31 +84,42 @@ impl Forecaster<'_> {
             about,
         }))
     }
-
-    fn clients(&self, nodes: &Input) -> anyhow::Result<Vec<EvictionClient>> {
-        let clients = clients_of_nodes(&nodes.builder, &nodes.options, &self.query);
-        Ok(clients.inspect_err(|_| (self.on_failure)(&nodes.about))?)
-    }
 }
 
-/// Returns the warning that the nodes identify these clients, although kubectl is assumed.
-pub(super) fn other_client(clients: &[EvictionClient]) -> Option<Warning> {
-    let advice = match clients {
-        [] => return None,
-        [client] => format!(
-            "another eviction client ({}). To forecast it, pass --evictor {}",
-            client.evictor.name,
-            client.flag()
-        ),
-        _ => format!(
-            "other eviction clients. With your other flags, run `{}`",
-            commands(clients).join("` and `")
-        ),
+/// Divides a drain of all nodes, or of a selector, among the clients. Returns no query for any other selection.
+fn divide(drain: &Drain, clients: &[EvictionClient], nodes: &Input) -> Vec<Query> {
+    let selection = match &drain.nodes {
+        NodeSelection::All => "",
+        NodeSelection::Selector(selector) => selector,
+        NodeSelection::Named(_) | NodeSelection::Pools(_) => return Vec::new(),
     };
-    Some(Warning::new(
-        WarningReason::AssumedSetting,
-        format!("This assumes kubectl drain, but the node labels identify {advice}."),
-    ))
+    // No upgrade drains a Fargate node, and the replacement of its pod gets a new one.
+    let without_fargate = format!("{EKS_COMPUTE_TYPE}!=fargate");
+
+    let mut queries = Vec::new();
+    for client in clients.iter().copied().chain([EvictionClient::default()]) {
+        let client_selector = client.node_selector(clients);
+        let mut terms = vec![selection, &client_selector, &without_fargate];
+        terms.retain(|term| !term.trim().is_empty());
+        let query = Query::Drain(Drain {
+            nodes: NodeSelection::Selector(terms.join(",")),
+            client,
+            ..drain.clone()
+        });
+        let selects_nodes = clients_of_nodes(&nodes.builder, &nodes.options, &query).is_ok();
+        if selects_nodes {
+            queries.push(query);
+        }
+    }
+    queries
+}
+
+fn advice(client: EvictionClient) -> String {
+    format!(
+        "another eviction client ({}). To forecast it, pass --evictor {}",
+        client.evictor.name,
+        client.flag()
+    )
 }
 
 fn commands(clients: &[EvictionClient]) -> Vec<String> {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED};
+use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED, VPA_MARKS};
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_core::taints::{NOT_READY, UNREACHABLE};
 use belay_objects::{Container, Hook, LabelSelector, Meta, Pod, PodSpec, Volume};
@@ -32,10 +32,17 @@ pub(super) fn is_controller_label(key: &str) -> bool {
 }
 
 pub(super) fn is_same(running: &Pod, desired: &Pod) -> bool {
-    running.spec.security_violation() == desired.spec.security_violation()
+    running.spec.security_violations() == desired.spec.security_violations()
+        && has_same_sleep(&running.spec, &desired.spec)
         && has_same_pre_stop_delay(&running.spec, &desired.spec)
         && (desired.spec.node_name.is_empty() || desired.spec.node_name == running.spec.node_name)
         && normalized(running) == normalized(desired)
+}
+
+/// An older snapshot does not show how long a hook sleeps.
+fn has_same_sleep(running: &PodSpec, desired: &PodSpec) -> bool {
+    let seconds = running.pre_stop_sleep_seconds();
+    seconds == 0 || seconds == desired.pre_stop_sleep_seconds()
 }
 
 /// An older snapshot does not show whether a hook sleeps.
@@ -96,9 +103,9 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
         ..Meta::default()
     };
     meta.labels.retain(|key, _| !is_controller_label(key));
-    meta.annotations
-        .0
-        .retain(|key, _| key != DELETION_COST && key != REPLACEMENT_FINISHED);
+    meta.annotations.0.retain(|key, _| {
+        key != DELETION_COST && key != REPLACEMENT_FINISHED && !VPA_MARKS.contains(&&**key)
+    });
     let mut spec = PodSpec {
         node_name: String::new(),
         overhead: <_>::default(),

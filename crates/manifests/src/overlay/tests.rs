@@ -123,7 +123,11 @@ fn changed_hook_replaces_the_pods() {
     for pod in &mut running {
         pod["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});
     }
-    for (hook, replaced) in [("{sleep: {seconds: 9}}", 0), ("{httpGet: {port: 80}}", 3)] {
+    for (hook, replaced) in [
+        ("{exec: {command: [sleep, '5']}}", 0),
+        ("{sleep: {seconds: 9}}", 3),
+        ("{httpGet: {port: 80}}", 3),
+    ] {
         let spec = format!("{{containers: [{{name: main, lifecycle: {{preStop: {hook}}}}}]}}");
         assert_eq!(
             apply(&running, "replicas: 3", &spec)

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use super::{
-    Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext,
+    Container, ContainerResources, Lifecycle, Port, Present, RestartRule, Role, SecurityContext,
 };
 use crate::autoscaler_flags::{CommandLine, EnvVar};
 use crate::service_references::config_maps::EnvSource;
@@ -25,6 +25,9 @@ pub(super) struct FullContainer {
     restart_policy_rules: Vec<RestartRule>,
     #[serde(default)]
     image: Option<String>,
+    /// Only a snapshot has it, instead of the image.
+    #[serde(default)]
+    role: Option<Role>,
     #[serde(default, deserialize_with = "or_default")]
     command: Vec<Option<String>>,
     #[serde(default, deserialize_with = "or_default")]
@@ -64,6 +67,10 @@ impl From<FullContainer> for Container {
             .filter_map(EnvSource::config_map)
             .chain(full.env.iter().flatten().filter_map(EnvVar::config_map))
             .collect();
+        let role = full.role.or_else(|| {
+            let ports = full.ports.iter().map(|port| port.container_port);
+            Role::of_container(&full.name, full.image.as_deref().unwrap_or_default(), ports)
+        });
         let FullContainer {
             name,
             resources,
@@ -83,6 +90,7 @@ impl From<FullContainer> for Container {
             restart_policy_rules,
             image,
             args,
+            role,
             services,
             config_maps,
             lifecycle,

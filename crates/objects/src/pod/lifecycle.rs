@@ -1,4 +1,4 @@
-//! Reads a `preStop` hook, and retains only whether it sleeps.
+//! Reads a `preStop` hook, and retains only whether and how long it sleeps.
 
 use belay_core::pre_stop;
 use serde::de::IgnoredAny;
@@ -20,9 +20,10 @@ impl Lifecycle {
         match self.pre_stop {
             Some(Hook {
                 sleeps: Some(sleeps),
+                ..
             }) => pre_stop::Container { serves, sleeps },
             // Such a snapshot also omits probes or ports, so the hook is the best evidence that the container serves.
-            Some(Hook { sleeps: None }) => pre_stop::Container {
+            Some(Hook { sleeps: None, .. }) => pre_stop::Container {
                 serves: true,
                 sleeps: true,
             },
@@ -36,11 +37,14 @@ impl Lifecycle {
 
 /// A `preStop` hook.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(from = "FullHook")]
+#[serde(rename_all = "camelCase", from = "FullHook")]
 pub struct Hook {
     /// `None` in the snapshots of versions 0.2 and 0.3, which record only that the hook exists.
     #[serde(skip_serializing_if = "is_default")]
     pub sleeps: Option<bool>,
+    /// `None` if the hook declares no duration, and in the snapshots of versions up to 0.5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sleep_seconds: Option<u32>,
 }
 
 /// A hook as it appears in the API or in a snapshot.
@@ -48,6 +52,7 @@ pub struct Hook {
 #[serde(rename_all = "camelCase")]
 struct FullHook {
     sleeps: Option<bool>,
+    sleep_seconds: Option<u32>,
     sleep: Option<Sleep>,
     exec: Option<Exec>,
     http_get: Option<IgnoredAny>,
@@ -69,6 +74,7 @@ impl From<FullHook> for Hook {
     fn from(
         FullHook {
             sleeps,
+            sleep_seconds,
             sleep,
             exec,
             http_get,
@@ -82,10 +88,11 @@ impl From<FullHook> for Hook {
             .flat_map(|exec| &exec.command)
             .flatten()
             .map(String::as_str);
-        let derived =
-            has_action.then(|| pre_stop::sleeps(sleep.and_then(|sleep| sleep.seconds), command));
+        let declared = sleep.and_then(|sleep| sleep.seconds);
+        let derived = has_action.then(|| pre_stop::sleeps(declared, command.clone()));
         Self {
             sleeps: derived.or(sleeps),
+            sleep_seconds: pre_stop::sleep_seconds(declared, command).or(sleep_seconds),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The Pod Security Standards (kubernetes/pod-security-admission, `policy/check_*.go`).
 //!
 //! The checks of AppArmor, SELinux, sysctls, `procMount`, probe hosts and restricted volume types are omitted, because
-//! their fields are not read. The rules are those of the latest version, even if a namespace pins an older one.
+//! their fields are not read.
 
 #[cfg(test)]
 mod tests;
@@ -9,7 +9,7 @@ mod tests;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PodSpec;
-use crate::{Meta, is_default, or_default};
+use crate::{KubernetesVersion, Meta, is_default, or_default};
 
 /// The capabilities that the baseline level allows a container to add.
 const BASELINE_CAPABILITIES: [&str; 13] = [
@@ -111,15 +111,6 @@ pub enum SecurityLevel {
 }
 
 impl SecurityLevel {
-    /// Returns the level that a namespace enforces. As in Kubernetes, an invalid value means `restricted`.
-    pub fn enforced_in(namespace: &Meta) -> Option<Self> {
-        match namespace.label("pod-security.kubernetes.io/enforce")? {
-            "privileged" => None,
-            "baseline" => Some(Self::Baseline),
-            _ => Some(Self::Restricted),
-        }
-    }
-
     /// Returns the value of the namespace's label.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -129,107 +120,178 @@ impl SecurityLevel {
     }
 }
 
-impl PodSpec {
-    /// Returns the least strict level that rejects the pod, and the first cause as a clause without a subject.
-    pub fn security_violation(&self) -> Option<(SecurityLevel, &'static str)> {
-        use SecurityLevel::{Baseline, Restricted};
+/// The Pod Security Standard that a namespace enforces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SecurityPolicy {
+    pub level: SecurityLevel,
+    /// `None` means the latest version.
+    pub version: Option<KubernetesVersion>,
+}
 
-        let empty = SecurityContext::default();
-        let pod = self.security_context.as_deref().unwrap_or(&empty);
-        let containers = || self.containers.iter().chain(&self.init_containers);
-        let contexts = || {
-            containers().map(|container| container.security_context.as_deref().unwrap_or(&empty))
+impl SecurityPolicy {
+    /// Returns the policy of a namespace. As in Kubernetes, invalid values mean `restricted` and the latest version
+    /// (`PolicyToEvaluate` in `api/helpers.go`).
+    pub fn enforced_in(namespace: &Meta) -> Option<Self> {
+        let level = match namespace.label("pod-security.kubernetes.io/enforce")? {
+            "privileged" => return None,
+            "baseline" => SecurityLevel::Baseline,
+            _ => SecurityLevel::Restricted,
         };
-        let with_pod = || contexts().chain([pod]);
-        let added = || {
-            contexts()
-                .flat_map(|context| &context.capabilities.add)
-                .map(String::as_str)
-        };
-        let is_unconfined = |context: &SecurityContext| {
-            context
-                .seccomp_profile
-                .as_ref()
-                .is_some_and(|it| it.type_ == "Unconfined")
-        };
+        let version = namespace
+            .label("pod-security.kubernetes.io/enforce-version")
+            .and_then(|text| text.strip_prefix("v1.")?.parse().ok())
+            .map(KubernetesVersion::new);
+        Some(Self { level, version })
+    }
+
+    fn is_at_least(self, minor: u16) -> bool {
+        self.version
+            .is_none_or(|version| version >= KubernetesVersion::new(minor))
+    }
+}
+
+/// A rule of the standards. The rules of the baseline level come first.
+#[derive(Clone, Copy)]
+enum Check {
+    HostNamespaces,
+    Privileged,
+    HostPath,
+    HostPorts,
+    BaselineCapabilities,
+    Unconfined,
+    PrivilegeEscalation,
+    DroppedCapabilities,
+    RestrictedCapabilities,
+    RunAsNonRoot,
+    RunAsUser,
+    SeccompProfile,
+}
+
+impl Check {
+    const ALL: [Self; 12] = [
+        Self::HostNamespaces,
+        Self::Privileged,
+        Self::HostPath,
+        Self::HostPorts,
+        Self::BaselineCapabilities,
+        Self::Unconfined,
+        Self::PrivilegeEscalation,
+        Self::DroppedCapabilities,
+        Self::RestrictedCapabilities,
+        Self::RunAsNonRoot,
+        Self::RunAsUser,
+        Self::SeccompProfile,
+    ];
+
+    /// Returns a clause without a subject.
+    fn cause(self) -> &'static str {
+        match self {
+            Self::HostNamespaces => "uses a host namespace",
+            Self::Privileged => "has a privileged container",
+            Self::HostPath => "has a hostPath volume",
+            Self::HostPorts => "uses a host port",
+            Self::BaselineCapabilities | Self::RestrictedCapabilities => "adds a capability",
+            Self::Unconfined => "has the seccomp profile Unconfined",
+            Self::PrivilegeEscalation => "does not set allowPrivilegeEscalation to false",
+            Self::DroppedCapabilities => "does not drop ALL capabilities",
+            Self::RunAsNonRoot => "does not set runAsNonRoot to true",
+            Self::RunAsUser => "runs as user 0",
+            Self::SeccompProfile => "has no seccomp profile",
+        }
+    }
+
+    /// Returns whether a policy applies the rule to a pod. The versions are each check's `MinimumVersion`.
+    fn applies(self, policy: SecurityPolicy, pod: SecurityViolations) -> bool {
+        let is_restricted = policy.level == SecurityLevel::Restricted;
+        // A Windows pod cannot set the fields of Linux.
+        let checks_linux = is_restricted && !(pod.is_windows && policy.is_at_least(25));
         // In a user namespace, root has no privileges on the node.
-        let shares_users = self.host_users != Some(false);
-        // Since version 1.25, the restricted level omits the checks of fields that a Windows pod cannot set.
-        let is_linux = self.os.as_ref().is_none_or(|os| os.name != "windows");
-        let may_be_root = |context: &SecurityContext| {
-            context.run_as_non_root.or(pod.run_as_non_root) != Some(true)
-        };
-        let checks = [
-            (
-                Baseline,
-                "uses a host namespace",
-                self.host_network || self.host_pid || self.host_ipc,
-            ),
-            (
-                Baseline,
-                "has a privileged container",
-                contexts().any(|context| context.privileged),
-            ),
-            (
-                Baseline,
-                "has a hostPath volume",
-                self.volumes.iter().any(|volume| volume.host_path.is_some()),
-            ),
-            (
-                Baseline,
-                "uses a host port",
-                containers()
-                    .flat_map(|it| &it.ports)
-                    .any(|port| port.host_port != 0),
-            ),
-            (
-                Baseline,
-                "adds a capability",
-                added().any(|name| !BASELINE_CAPABILITIES.contains(&name)),
-            ),
-            (
-                Baseline,
-                "has the seccomp profile Unconfined",
-                with_pod().any(is_unconfined),
-            ),
-            (
-                Restricted,
-                "does not set allowPrivilegeEscalation to false",
-                is_linux
-                    && contexts().any(|context| context.allow_privilege_escalation != Some(false)),
-            ),
-            (
-                Restricted,
-                "does not drop ALL capabilities",
-                is_linux
-                    && contexts()
-                        .any(|context| !context.capabilities.drop.iter().any(|name| name == "ALL")),
-            ),
-            (
-                Restricted,
-                "adds a capability",
-                is_linux && added().any(|name| name != "NET_BIND_SERVICE"),
-            ),
-            (
-                Restricted,
-                "does not set runAsNonRoot to true",
-                shares_users && contexts().any(may_be_root),
-            ),
-            (
-                Restricted,
-                "runs as user 0",
-                shares_users && with_pod().any(|context| context.run_as_user == Some(0)),
-            ),
-            (
-                Restricted,
-                "has no seccomp profile",
-                is_linux
-                    && pod.seccomp_profile.is_none()
-                    && contexts().any(|context| context.seccomp_profile.is_none()),
-            ),
-        ];
-        checks
+        let checks_user = is_restricted && !(pod.has_user_namespace && policy.is_at_least(35));
+
+        match self {
+            Self::HostNamespaces
+            | Self::Privileged
+            | Self::HostPath
+            | Self::HostPorts
+            | Self::BaselineCapabilities => true,
+            Self::Unconfined => policy.is_at_least(19),
+            Self::PrivilegeEscalation => checks_linux && policy.is_at_least(8),
+            Self::DroppedCapabilities | Self::RestrictedCapabilities => {
+                checks_linux && policy.is_at_least(22)
+            }
+            Self::RunAsNonRoot => checks_user,
+            Self::RunAsUser => checks_user && policy.is_at_least(23),
+            Self::SeccompProfile => checks_linux && policy.is_at_least(19),
+        }
+    }
+
+    fn is_violated_by(self, spec: &PodSpec) -> bool {
+        let empty = SecurityContext::default();
+        let pod = spec.security_context.as_deref().unwrap_or(&empty);
+        let containers = spec.containers.iter().chain(&spec.init_containers);
+        let mut contexts = containers
+            .clone()
+            .map(|container| container.security_context.as_deref().unwrap_or(&empty));
+        let mut added = contexts.clone().flat_map(|it| &it.capabilities.add);
+
+        match self {
+            Self::HostNamespaces => spec.host_network || spec.host_pid || spec.host_ipc,
+            Self::Privileged => contexts.any(|it| it.privileged),
+            Self::HostPath => spec.volumes.iter().any(|it| it.host_path.is_some()),
+            Self::HostPorts => containers
+                .flat_map(|it| &it.ports)
+                .any(|port| port.host_port != 0),
+            Self::BaselineCapabilities => {
+                added.any(|name| !BASELINE_CAPABILITIES.contains(&name.as_str()))
+            }
+            Self::Unconfined => contexts
+                .chain([pod])
+                .filter_map(|it| it.seccomp_profile.as_ref())
+                .any(|profile| profile.type_ == "Unconfined"),
+            Self::PrivilegeEscalation => {
+                contexts.any(|it| it.allow_privilege_escalation != Some(false))
+            }
+            Self::DroppedCapabilities => {
+                contexts.any(|it| !it.capabilities.drop.iter().any(|name| name == "ALL"))
+            }
+            Self::RestrictedCapabilities => added.any(|name| name != "NET_BIND_SERVICE"),
+            Self::RunAsNonRoot => {
+                contexts.any(|it| it.run_as_non_root.or(pod.run_as_non_root) != Some(true))
+            }
+            Self::RunAsUser => contexts.chain([pod]).any(|it| it.run_as_user == Some(0)),
+            Self::SeccompProfile => {
+                pod.seccomp_profile.is_none() && contexts.any(|it| it.seccomp_profile.is_none())
+            }
+        }
+    }
+}
+
+/// The rules that a pod breaks at any level and in any version, so that its spec need not be retained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SecurityViolations {
+    /// In the order of [`Check::ALL`].
+    is_violated: [bool; Check::ALL.len()],
+    is_windows: bool,
+    has_user_namespace: bool,
+}
+
+impl SecurityViolations {
+    /// Returns the first cause for which a policy rejects the pod, as a clause without a subject.
+    pub fn rejection(self, policy: SecurityPolicy) -> Option<&'static str> {
+        Check::ALL
             .into_iter()
-            .find_map(|(level, cause, is_violated)| is_violated.then_some((level, cause)))
+            .zip(self.is_violated)
+            .find(|(check, is_violated)| *is_violated && check.applies(policy, self))
+            .map(|(check, _)| check.cause())
+    }
+}
+
+impl PodSpec {
+    pub fn security_violations(&self) -> SecurityViolations {
+        SecurityViolations {
+            is_violated: Check::ALL.map(|check| check.is_violated_by(self)),
+            is_windows: self.os.as_ref().is_some_and(|os| os.name == "windows"),
+            has_user_namespace: self.host_users == Some(false),
+        }
     }
 }

@@ -43,8 +43,14 @@ fn webhook_advice(forecast: &Forecast) -> Option<String> {
     } else {
         "The Belay webhook"
     };
+    let needs_opt_in = forecast.open_findings().any(|one| one.opt_in.is_some());
+    let condition = if needs_opt_in {
+        ", with the opt-in below"
+    } else {
+        ""
+    };
     Some(format!(
-        "{subject} would keep {} available, with the opt-in below.",
+        "{subject} would keep {} available{condition}.",
         counted(count, "workload")
     ))
 }

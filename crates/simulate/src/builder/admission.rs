@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use belay_objects::{
     Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources,
-    RuntimeClass, SecurityLevel,
+    RuntimeClass, SecurityPolicy,
 };
 use belay_plan_types::Reason;
 
@@ -44,8 +44,8 @@ pub(super) struct Admission {
     pub(super) unverified: BTreeSet<(Kind, String)>,
     /// Whether a new pod uses each claim that does not exist yet, by kind, namespace and name.
     new_claims: BTreeMap<(Kind, String, String), bool>,
-    /// The Pod Security level of each namespace that enforces one.
-    pub(super) security_levels: BTreeMap<String, SecurityLevel>,
+    /// The Pod Security Standard of each namespace that enforces one.
+    pub(super) security_policies: BTreeMap<String, SecurityPolicy>,
     /// A pod without a security context in the input can still have one.
     pub(super) lacks_security_contexts: bool,
     /// The templates of the existing pods, until they are reviewed. Shared, because a plan copies the builder.

@@ -231,13 +231,20 @@ impl Model {
             .is_empty()
     }
 
-    /// Returns whether a pod has a required topology spread over this node label.
+    /// Returns whether a required topology spread or anti-affinity spreads a pod and its replicas over this node label.
     pub fn has_required_spread(&self, pod: PodIndex, topology_key: &str) -> bool {
-        let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
-        shape
-            .spread
-            .iter()
-            .any(|spread| spread.is_required && self.cluster.text(spread.key) == topology_key)
+        let cluster = &self.cluster;
+        let info = &cluster.pods[pod.id()];
+        let rules = cluster.topology.rules_of(info);
+
+        let mut constraints = cluster.shape(info).spread.iter();
+        let has_constraint = constraints
+            .any(|spread| spread.is_required && cluster.text(spread.key) == topology_key);
+        let repels_replicas = rules.anti_affinity.iter().any(|group| {
+            rules.counted_in.contains(group)
+                && cluster.text(cluster.topology.domains_of(*group).key) == topology_key
+        });
+        has_constraint || repels_replicas
     }
 
     /// Returns whether a pod has a required topology spread that also counts tainted nodes, such as unreachable ones.

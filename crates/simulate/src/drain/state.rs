@@ -26,6 +26,14 @@ pub struct Refusal {
     pub is_certain: bool,
 }
 
+/// A pod of the input that satisfies another pod's required affinity.
+#[derive(Clone, Copy, Debug)]
+pub struct Anchor {
+    pub pod: PodIndex,
+    /// Its own required affinity selects the other pod, so it can move away only while that pod has no node.
+    pub follows: bool,
+}
+
 /// A node that an autoscaler adds.
 #[derive(Debug)]
 struct LaunchedNode {
@@ -215,6 +223,19 @@ impl<'a> State<'a> {
     /// Classifies why a pod found no node, or only a cordoned node.
     pub fn obstacle(&mut self, pod: PodIndex) -> Obstacle {
         self.placer.obstacle(pod.id())
+    }
+
+    /// Returns the anchors of each required affinity term of a pod, if all of them also fit where the pod's volumes are
+    /// not available.
+    pub fn movable_anchors(&mut self, pod: PodIndex) -> Vec<Vec<Anchor>> {
+        let anchor = |(id, follows)| Anchor {
+            pod: PodIndex::from_id(id),
+            follows,
+        };
+        let terms = self.placer.movable_anchors(pod.id()).into_iter();
+        terms
+            .map(|anchors| anchors.into_iter().map(anchor).collect())
+            .collect()
     }
 
     /// Returns whether a handover would find an uncordoned node. With an autoscaler, this is assumed.

@@ -2,6 +2,7 @@
 //!
 //! A replacement has the [`PodId`] of the pod that it replaces, so one ID can be bound to several nodes.
 
+mod anchors;
 mod choice;
 mod occupancy;
 mod preemption;

@@ -143,6 +143,7 @@ fn node_labels_identify_the_eviction_client() {
         (aks(), "--evictor kubectl", "kubectl", false),
         (aks(), "--evictor auto", "aks", false),
         (mixed(), "", "kubectl", true),
+        (mixed(), "--evictor auto", "karpenter", false),
         (mixed(), "--evictor auto node-1", "karpenter", false),
         (
             mixed(),
@@ -158,7 +159,7 @@ fn node_labels_identify_the_eviction_client() {
             "{flags}: {check:?}"
         );
     }
-    let Check { code, stderr, .. } = check(&mixed(), &[], "--evictor auto");
+    let Check { code, stderr, .. } = check(&mixed(), &[], "--evictor auto node-1 node-2");
     let commands = [
         "karpenter -l 'karpenter.sh/nodepool'",
         "aks -l 'kubernetes.azure.com/agentpool,!karpenter.sh/nodepool'",

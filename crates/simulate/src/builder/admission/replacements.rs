@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_objects::{
-    Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload,
+    Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, SecurityViolations,
+    Workload,
 };
 use belay_plan_types::{Reason, ReasonDetail, Warning};
 
@@ -35,8 +36,7 @@ struct Template {
     /// Only the fields that [`reduced`] retains.
     spec: PodSpec,
     is_task: bool,
-    /// The least strict Pod Security level that rejects the pod, and the cause.
-    violation: Option<(SecurityLevel, &'static str)>,
+    violations: SecurityViolations,
     update: Option<Box<NewerPod>>,
 }
 
@@ -46,14 +46,14 @@ impl PartialEq for Template {
             namespace,
             spec,
             is_task,
-            violation,
+            violations,
             update,
         } = self;
-        (namespace, is_task, violation, update)
+        (namespace, is_task, violations, update)
             == (
                 &other.namespace,
                 &other.is_task,
-                &other.violation,
+                &other.violations,
                 &other.update,
             )
             && Fingerprint::of(spec) == Fingerprint::of(&other.spec)
@@ -72,9 +72,9 @@ impl Templates {
             namespace: pod.metadata.namespace.clone(),
             spec: reduced(&pod.spec),
             is_task: pod.is_task(),
-            violation: update
+            violations: update
                 .as_ref()
-                .map_or_else(|| pod.spec.security_violation(), |newer| newer.violation),
+                .map_or_else(|| pod.spec.security_violations(), |newer| newer.violations),
             update,
         };
         let owner = pod
@@ -288,20 +288,18 @@ impl Builder {
         &self,
         Template {
             namespace,
-            violation,
+            violations,
             ..
         }: &Template,
     ) -> Option<Rejection> {
+        let mut policy = *self.admission.security_policies.get(namespace)?;
+        let enforced = policy.level.as_str();
         // Only the restricted level rejects a pod for a missing field.
-        let (level, cause) = violation.filter(|(level, _)| {
-            !self.admission.lacks_security_contexts || *level == SecurityLevel::Baseline
-        })?;
-        let enforced = self
-            .admission
-            .security_levels
-            .get(namespace)
-            .filter(|enforced| **enforced >= level)?
-            .as_str();
+        if self.admission.lacks_security_contexts {
+            policy.level = SecurityLevel::Baseline;
+        }
+
+        let cause = violations.rejection(policy)?;
         let message = format!(
             "namespace {namespace} enforces the Pod Security level {enforced}, and the pod {cause}"
         );

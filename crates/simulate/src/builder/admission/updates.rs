@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use belay_core::eviction::Controller;
 use belay_core::labels::REVISION_HASH;
 use belay_objects::{
-    Container, Meta, PendingUpdate, Pod, PodSpec, PodStatus, SecurityLevel, Workload,
+    Container, Meta, PendingUpdate, Pod, PodSpec, PodStatus, SecurityViolations, Workload,
 };
 
 use super::{apply_defaults, containers};
@@ -33,8 +33,7 @@ pub(super) struct NewerPod {
     /// A pending pod with the template's spec and the old pod's claims.
     pub(super) pod: Pod,
     pub(super) needs_more: bool,
-    /// See [`PodSpec::security_violation`].
-    pub(super) violation: Option<(SecurityLevel, &'static str)>,
+    pub(super) violations: SecurityViolations,
 }
 
 impl NewerPod {
@@ -66,7 +65,7 @@ impl NewerPod {
         Self {
             pod,
             needs_more: !needs_no_more(&old.spec, spec),
-            violation: spec.security_violation(),
+            violations: spec.security_violations(),
         }
     }
 }

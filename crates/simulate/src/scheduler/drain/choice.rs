@@ -281,7 +281,7 @@ impl<'a> Placer<'a> {
         Some(best.1)
     }
 
-    fn has_node_with_capacity(&self, pod: PodId, level: &Level, open: &NodeSet) -> bool {
+    pub(super) fn has_node_with_capacity(&self, pod: PodId, level: &Level, open: &NodeSet) -> bool {
         self.scheduler
             .cycle(pod, level)
             .first_fit(open, &mut DeviceSearch::default())

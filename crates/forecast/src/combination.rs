@@ -1,0 +1,111 @@
+//! Combines the forecasts of several eviction clients, each of which drains different nodes of one cluster.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use belay_core::wording::counted;
+use belay_plan_types::{Warning, WarningReason};
+
+use crate::harm;
+use crate::report::{Finding, Forecast, ForecastResult};
+
+impl Forecast {
+    /// Returns one forecast in which the clients drain their nodes one after another. `None` if there is no forecast.
+    pub fn combine(parts: Vec<Self>) -> Option<Self> {
+        let warning = (parts.len() > 1).then(|| several_clients(&parts));
+        let mut parts = parts.into_iter();
+        let mut all = parts.next()?;
+        let Some(warning) = warning else {
+            return Some(all);
+        };
+
+        for part in parts {
+            all.append(part);
+        }
+        all.findings = merge_findings(all.findings);
+        all.count_preventable();
+        all.warnings.push(warning.clone());
+        all.warnings.sort();
+        all.warnings.dedup();
+        all.input.other_client = Some(warning);
+        Some(all)
+    }
+
+    /// The fields that do not depend on the client are equal in both forecasts.
+    fn append(&mut self, mut part: Self) {
+        let ends = self
+            .nodes
+            .iter()
+            .map(|node| node.start_seconds + node.estimated_seconds.unwrap_or(0));
+        let start = ends.max().unwrap_or(0);
+        for node in &mut part.nodes {
+            node.start_seconds += start;
+        }
+        self.nodes.append(&mut part.nodes);
+
+        if part.result == ForecastResult::Blocked {
+            self.result = ForecastResult::Blocked;
+        }
+        self.estimated_seconds = self
+            .estimated_seconds
+            .zip(part.estimated_seconds)
+            .map(|(first, second)| first + second);
+        let waits = self
+            .longest_wait
+            .take()
+            .into_iter()
+            .chain(part.longest_wait);
+        self.longest_wait = waits.max_by_key(|wait| wait.seconds);
+
+        for (workload, ready) in part.guaranteed {
+            let lowest = self.guaranteed.entry(workload).or_insert(ready);
+            lowest.fewest = lowest.fewest.min(ready.fewest);
+        }
+        self.findings.append(&mut part.findings);
+        self.warnings.append(&mut part.warnings);
+    }
+}
+
+/// Keeps the worst finding of each workload and reason, with the nodes of all.
+fn merge_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
+    findings.sort_by_key(|one| {
+        (
+            one.severity,
+            !one.certain,
+            one.ready.map(|ready| ready.fewest),
+        )
+    });
+    let mut by_subject = BTreeMap::new();
+    for mut finding in findings {
+        match by_subject.entry((finding.workload.clone(), finding.reason)) {
+            Entry::Vacant(entry) => {
+                entry.insert(finding);
+            }
+            Entry::Occupied(mut worst) => {
+                let nodes = &mut worst.get_mut().nodes;
+                nodes.append(&mut finding.nodes);
+                nodes.sort_unstable();
+                nodes.dedup();
+            }
+        }
+    }
+
+    let mut merged: Vec<Finding> = by_subject.into_values().collect();
+    harm::sort(&mut merged);
+    merged
+}
+
+fn several_clients(parts: &[Forecast]) -> Warning {
+    let shares: Vec<String> = parts
+        .iter()
+        .map(|part| {
+            let nodes = counted(part.nodes.len(), "node");
+            format!("{} for {nodes}", part.client().flag())
+        })
+        .collect();
+    let message = format!(
+        "This combines separate forecasts, with --evictor {}. Only the first client's settings are shown.",
+        shares.join(", ")
+    );
+    Warning::new(WarningReason::AssumedSetting, message)
+}

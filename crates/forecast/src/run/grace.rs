@@ -1,0 +1,174 @@
+//! Decides how much of its grace period a pod is assumed to use.
+//!
+//! A grace period is a limit, and most pods exit much earlier. The estimates use all of it, unless the client's timeout
+//! would then cause another finding. A `preStop` sleep is a duration, so a pod never exits before it ends.
+
+use std::collections::BTreeSet;
+
+use belay_simulate::drain::{NodeIndex, PodIndex};
+
+use super::Run;
+use super::drain::ActiveDrain;
+use super::health::Cause;
+use crate::report::{FindingReason, Severity};
+use crate::{fixes, messages};
+
+impl Run<'_> {
+    /// Returns when a pod that is not stuck exits, and reports it if it can outlast the client's timeout.
+    pub(super) fn assume_exit(
+        &mut self,
+        pod: PodIndex,
+        node: NodeIndex,
+        cause: Cause,
+        mut grace_ends: u64,
+    ) -> u64 {
+        let Some(drain) = self.drains.get(&node) else {
+            return grace_ends;
+        };
+        let max_grace = drain.rollout.max_grace_seconds;
+        if let Some(seconds) = max_grace {
+            grace_ends = grace_ends.min(self.now + u64::from(seconds));
+        }
+        let Some(timeout) = drain.timeout else {
+            return grace_ends;
+        };
+        let deadline = drain.start.saturating_add(timeout).max(self.now);
+
+        // A client that shortens grace periods limits only the time until its last eviction.
+        let awaits_exit = max_grace.is_none();
+        let latest_exit = if awaits_exit {
+            grace_ends.min(deadline)
+        } else {
+            grace_ends
+        };
+        if matches!(cause, Cause::Forced | Cause::Assumed) {
+            return latest_exit;
+        }
+
+        let earliest_exit = (self.now + self.remaining_sleep(pod)).min(grace_ends);
+        if awaits_exit && earliest_exit > deadline {
+            self.report_long_sleep(pod, node, timeout);
+            return deadline;
+        }
+
+        let grace = grace_ends - self.now;
+        let turns = self.turns_after(pod);
+        let last_eviction = self.now + turns * (grace + self.inventory.startup_seconds(pod));
+        let worst_end = if awaits_exit {
+            last_eviction + grace
+        } else {
+            last_eviction
+        };
+        if worst_end <= deadline || earliest_exit == grace_ends {
+            return grace_ends;
+        }
+
+        self.report_long_grace(pod, node, timeout);
+        // With concurrent drains, an eviction on a node that starts later can also wait for this pod.
+        let delays_evictions = turns > 0 || (self.is_racing && self.is_awaited(pod));
+        if delays_evictions {
+            earliest_exit
+        } else {
+            latest_exit
+        }
+    }
+
+    /// Returns how long a pod takes to exit if the replacement of a pod from the node `origin` preempts it.
+    pub(super) fn victim_stop_seconds(&self, victim: PodIndex, origin: NodeIndex) -> u64 {
+        let grace = u64::from(self.inventory.pod(victim).grace_seconds);
+        match self.drains.get(&origin).and_then(|drain| drain.timeout) {
+            Some(timeout) if grace >= timeout => self.remaining_sleep(victim),
+            _ => grace,
+        }
+    }
+
+    /// The input does not show how long a terminating pod has already slept.
+    fn remaining_sleep(&self, pod: PodIndex) -> u64 {
+        if self.inventory.pod(pod).is_terminating && self.replica(pod).generation == 0 {
+            0
+        } else {
+            self.inventory.shortest_stop_seconds(pod)
+        }
+    }
+
+    /// Returns whether a budget or a hold can delay another eviction until the pod is gone.
+    fn is_awaited(&self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let is_guarded =
+            !inventory.budgets.of(pod).is_empty() || inventory.pod(pod).member_hold.is_some();
+        is_guarded && inventory.delays_replacement(pod)
+    }
+
+    /// Returns how many rounds of evictions in the current drains wait, one after another, until the pod is gone.
+    fn turns_after(&self, pod: PodIndex) -> u64 {
+        if !self.is_awaited(pod) {
+            return 0;
+        }
+        let inventory = self.inventory;
+        let (peers, per_turn) = match inventory.budgets.of(pod).first() {
+            Some(budget) if inventory.pod(pod).member_hold.is_none() => (
+                &inventory.budget(*budget).pods[..],
+                inventory.allowed_evictions(*budget).max(1),
+            ),
+            _ => (self.siblings(pod), 1),
+        };
+
+        let waiting = peers
+            .iter()
+            .filter(|peer| **peer != pod && self.drain_of(**peer).is_some());
+        (waiting.count() as u64).div_ceil(per_turn.into())
+    }
+
+    /// Returns how many rounds of its workload's pods had to leave the node before the pod was evicted.
+    fn turns_before(&self, pod: PodIndex, node: NodeIndex) -> u64 {
+        if !self.is_awaited(pod) {
+            return 0;
+        }
+        let seconds: BTreeSet<u64> = self
+            .siblings(pod)
+            .iter()
+            .filter_map(|sibling| self.replica(*sibling).removal)
+            .filter(|removal| removal.node == node && removal.second < self.now)
+            .map(|removal| removal.second)
+            .collect();
+        seconds.len() as u64
+    }
+
+    fn report_long_sleep(&mut self, pod: PodIndex, node: NodeIndex, timeout: u64) {
+        let inventory = self.inventory;
+        let forces = self.drains.get(&node).is_some_and(|drain| drain.forces);
+        self.drains.entry(node).and_modify(ActiveDrain::fail);
+
+        let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
+        let sleep = inventory.shortest_stop_seconds(pod);
+        self.findings.describe(key, || {
+            (
+                messages::sleep_outlasts(&inventory.pod_name(pod), sleep, timeout, forces),
+                fixes::LONG_PRE_STOP.to_owned(),
+            )
+        });
+        let severity = if forces {
+            Severity::Warning
+        } else {
+            Severity::Blocked
+        };
+        // Any other delay before the eviction is only an estimate.
+        let is_certain = (self.turns_before(pod, node) + 1) * sleep > timeout;
+        self.report_as(severity, pod, key.1, node, is_certain);
+    }
+
+    fn report_long_grace(&mut self, pod: PodIndex, node: NodeIndex, timeout: u64) {
+        let inventory = self.inventory;
+        let forces = self.drains.get(&node).is_some_and(|drain| drain.forces);
+
+        let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
+        let grace = u64::from(inventory.pod(pod).grace_seconds);
+        self.findings.describe_risk(key, || {
+            (
+                messages::grace_outlasts(&inventory.pod_name(pod), grace, timeout, forces),
+                fixes::LONG_GRACE_PERIOD.to_owned(),
+            )
+        });
+        self.report_as(Severity::Warning, pod, key.1, node, false);
+    }
+}

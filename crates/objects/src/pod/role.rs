@@ -1,0 +1,121 @@
+//! Recognizes the servers that keep data, such as databases, brokers and caches.
+//!
+//! Two independent copies behind one Service split that data. The tables list well-known images and default ports, so a
+//! container that they do not list can still keep data.
+
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+/// The words that end the name of a server's image. Dex is often installed with its signing keys in memory.
+#[rustfmt::skip]
+const SERVERS: &[&str] = &[
+    "activemq", "arangodb", "artemis", "cassandra", "chroma", "clickhouse", "cockroach",
+    "cockroachdb", "couchbase", "couchdb", "database", "db", "dex", "dragonfly", "dynamodb",
+    "elasticsearch", "emqx", "etcd", "garnet", "hazelcast", "influxdb", "kafka", "keydb", "mariadb",
+    "meilisearch", "memcached", "milvus", "minio", "mongo", "mongodb", "mosquitto", "mssql",
+    "mysql", "nats", "neo4j", "nsq", "opensearch", "percona", "pgvecto", "pgvector", "postgis",
+    "postgres", "postgresql", "pulsar", "qdrant", "rabbitmq", "redis", "redpanda", "scylla",
+    "seaweedfs", "solr", "spilo", "timescaledb", "typesense", "valkey", "weaviate", "zookeeper",
+];
+
+/// The words after a server's name that only specify an edition or a build, as in `redis-stack-server`.
+#[rustfmt::skip]
+const EDITIONS: &[&str] = &[
+    "alpine", "ce", "classic", "cluster", "community", "debian", "ee", "enterprise", "galera", "ha",
+    "local", "native", "oss", "photon", "repmgr", "rs", "sentinel", "server", "stack", "standalone",
+    "streaming", "ubi", "ubuntu", "xtradb",
+];
+
+/// The words in the name of a program that accompanies a server, or forwards to it.
+#[rustfmt::skip]
+const HELPERS: &[&str] = &[
+    "envoy", "exporter", "haproxy", "ingress", "maxscale", "mcrouter", "metrics", "odyssey",
+    "operator", "pgbouncer", "pgcat", "pgpool", "pooler", "proxy", "proxysql", "proxyv2",
+    "reloader", "router", "sidecar", "socat", "supavisor", "traefik", "tunnel", "twemproxy",
+];
+
+/// The default client ports of servers. Ports that other programs often use, such as 8080 and 9000, are omitted.
+const PORTS: [i32; 20] = [
+    1433,  // SQL Server
+    1521,  // Oracle
+    1883,  // MQTT
+    2181,  // ZooKeeper
+    2379,  // etcd
+    3306,  // MySQL
+    4222,  // NATS
+    5432,  // PostgreSQL
+    5672,  // AMQP
+    5984,  // CouchDB
+    6379,  // Redis
+    6650,  // Pulsar
+    7687,  // Neo4j
+    9042,  // Cassandra
+    9092,  // Kafka
+    9200,  // Elasticsearch
+    11211, // Memcached
+    26257, // CockroachDB
+    27017, // MongoDB
+    61616, // ActiveMQ
+];
+
+/// What a container is known to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Role {
+    DataStore,
+    /// An exporter, a proxy or a sidecar. It can have a server's name or port, but keeps no data.
+    Helper,
+}
+
+impl Role {
+    /// Classifies a container. The image is the best evidence, because a container is often named after its chart.
+    pub(super) fn of_container(
+        name: &str,
+        image: &str,
+        mut ports: impl Iterator<Item = i32>,
+    ) -> Option<Self> {
+        let mut path = image.split('@').next()?.rsplit('/');
+        let program = path.next()?.split(':').next()?;
+        // Some images have a generic name, such as `mssql/server` and `ingress-nginx/controller`.
+        let project = path.next().unwrap_or_default();
+        let is_helper = |text| words(text).any(|word| HELPERS.contains(&word));
+
+        if is_helper(program) {
+            Some(Self::Helper)
+        } else if ends_with_server(words(project).chain(words(program))) {
+            Some(Self::DataStore)
+        } else if is_helper(project) || is_helper(name) {
+            Some(Self::Helper)
+        } else {
+            ports
+                .any(|port| PORTS.contains(&port))
+                .then_some(Self::DataStore)
+        }
+    }
+}
+
+/// Returns whether a pod with these containers keeps data. Its first container that is not a helper decides, so a cache
+/// that runs as an application's sidecar does not count.
+pub(super) fn keeps_data(mut roles: impl Iterator<Item = Option<Role>>) -> bool {
+    roles.find(|role| *role != Some(Role::Helper)) == Some(Some(Role::DataStore))
+}
+
+/// A server's name before another word, as in `kafka-ui`, indicates a client.
+fn ends_with_server<'a>(words: impl DoubleEndedIterator<Item = &'a str>) -> bool {
+    let is_version = |word: &str| word.contains(|symbol: char| symbol.is_ascii_digit());
+    for word in words.rev() {
+        let without_version = word.trim_end_matches(|symbol: char| symbol.is_ascii_digit());
+        if SERVERS.contains(&without_version) {
+            return true;
+        }
+        if !EDITIONS.contains(&word) && !is_version(word) {
+            return false;
+        }
+    }
+    false
+}
+
+fn words(name: &str) -> impl DoubleEndedIterator<Item = &str> {
+    name.split(['-', '_', '.'])
+}

@@ -1,0 +1,102 @@
+use super::*;
+
+#[test]
+fn image_of_a_server_is_a_data_store() {
+    for image in [
+        "redis",
+        "postgres:15.7-alpine",
+        "localhost:5000/mysql:8@sha256:ab",
+        "registry.example.com/hub-proxy/rabbitmq:3-management",
+        "confluentinc/cp-kafka:7.6.0",
+        "goharbor/valkey-photon:dev",
+        "goharbor/harbor-db",
+        "redis/redis-stack-server",
+        "mcr.microsoft.com/mssql/server:2022-latest",
+        "quay.io/sclorg/postgresql-16-c9s",
+        "example.com/mysql8",
+        "neo4j:5",
+        "ghcr.io/dexidp/dex:v2.45.1",
+    ] {
+        let role = Role::of_container("metrics", image, std::iter::empty());
+        assert_eq!(role, Some(Role::DataStore), "{image}");
+    }
+}
+
+#[test]
+fn image_of_a_client_is_not_a_data_store() {
+    for image in [
+        "",
+        "provectuslabs/kafka-ui",
+        "mongo-express",
+        "postgrest/postgrest",
+        "supabase/postgres-meta",
+        "minio/mc",
+        "umami:postgresql-latest",
+        "redis.example.com/server",
+        "example.com/index",
+    ] {
+        let role = Role::of_container("main", image, [8080].into_iter());
+        assert_eq!(role, None, "{image}");
+    }
+}
+
+#[test]
+fn port_of_a_server_counts_unless_the_container_is_a_helper() {
+    struct Case {
+        name: &'static str,
+        image: &'static str,
+        expected: Role,
+    }
+    let cases = [
+        Case {
+            name: "main",
+            image: "example.com/custom",
+            expected: Role::DataStore,
+        },
+        Case {
+            name: "main",
+            image: "edoburu/pgbouncer",
+            expected: Role::Helper,
+        },
+        Case {
+            name: "main",
+            image: "example.com/cloud-sql-proxy:2",
+            expected: Role::Helper,
+        },
+        Case {
+            name: "main",
+            image: "oliver006/redis_exporter",
+            expected: Role::Helper,
+        },
+        Case {
+            name: "main",
+            image: "registry.k8s.io/ingress-nginx/controller",
+            expected: Role::Helper,
+        },
+        Case {
+            name: "sql-proxy",
+            image: "example.com/custom",
+            expected: Role::Helper,
+        },
+    ];
+    for Case {
+        name,
+        image,
+        expected,
+    } in cases
+    {
+        let role = Role::of_container(name, image, [8080, 5432].into_iter());
+        assert_eq!(role, Some(expected), "{name} {image}");
+    }
+}
+
+#[test]
+fn first_container_that_is_not_a_helper_decides() {
+    let store = Some(Role::DataStore);
+    let helper = Some(Role::Helper);
+
+    assert!(keeps_data([store, None].into_iter()));
+    assert!(keeps_data([helper, store].into_iter()));
+    assert!(!keeps_data([None, store].into_iter()));
+    assert!(!keeps_data([helper].into_iter()));
+}
