@@ -423,11 +423,11 @@
   # forecast's pod, which a drain also evicts.
   expr: |
     max by (namespace, workload_namespace, workload, reason) (
-      belay_forecast_finding{$release,severity="Blocked"}
+      belay_forecast_finding{$release,severity="Blocked",certain!="false"}
       and on (namespace, pod) time() - belay_forecast_last_success_timestamp_seconds{$release} <= 2700
     )
     or max by (namespace, workload_namespace, workload, reason) (
-      max_over_time(belay_forecast_finding{$release,severity="Blocked"}[15m])
+      max_over_time(belay_forecast_finding{$release,severity="Blocked",certain!="false"}[15m])
       unless on (namespace) belay_forecast_last_success_timestamp_seconds{$release}
     )
   for: 1h

@@ -13,11 +13,18 @@ const MAX_SERIES: usize = 500;
 
 type Gauges<const LABELS: usize> = Family<[(&'static str, String); LABELS], Gauge>;
 
+/// How serious a finding is. The worst sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    severity: Severity,
+    is_uncertain: bool,
+}
+
 /// What the metrics show of one run.
 #[derive(Default)]
 pub(crate) struct Summary {
-    /// The findings that are not accepted. If several eviction clients cause one, it has the worst severity.
-    findings: BTreeMap<(WorkloadId, FindingReason), Severity>,
+    /// The findings that are not accepted. If several eviction clients cause one, it has the worst rank.
+    findings: BTreeMap<(WorkloadId, FindingReason), Rank>,
     blocked_nodes: usize,
     /// `None` before the first complete run.
     taken_at: Option<Timestamp>,
@@ -29,11 +36,19 @@ impl Summary {
         let mut findings = BTreeMap::new();
         for finding in forecasts.iter().flat_map(Forecast::open_findings) {
             let key = (finding.workload.clone(), finding.reason);
+            let mut rank = Rank {
+                severity: finding.severity,
+                is_uncertain: !finding.certain,
+            };
             // A busy workload can have a starting pod in every run. That must neither start an alert nor reset one.
-            if finding.impact.course != Course::Transient || self.findings.contains_key(&key) {
-                let worst = findings.entry(key).or_insert(finding.severity);
-                *worst = finding.severity.min(*worst);
+            if finding.impact.course == Course::Transient {
+                let Some(previous) = self.findings.get(&key) else {
+                    continue;
+                };
+                rank.is_uncertain = previous.is_uncertain;
             }
+            let worst = findings.entry(key).or_insert(rank);
+            *worst = rank.min(*worst);
         }
         let nodes = forecasts.iter().flat_map(|forecast| &forecast.nodes);
         Self {
@@ -87,24 +102,25 @@ impl Summary {
         Ok(text)
     }
 
-    fn most_severe(&self) -> Gauges<4> {
+    fn most_severe(&self) -> Gauges<5> {
         let mut findings: Vec<_> = self
             .findings
             .iter()
-            .filter(|(_, severity)| **severity < Severity::Warning)
+            .filter(|(_, rank)| rank.severity < Severity::Warning)
             .collect();
-        // Within a severity the names decide, so that each run exports the same series.
-        findings.sort_by_key(|(_, severity)| **severity);
+        // Within a rank the names decide, so that each run exports the same series.
+        findings.sort_by_key(|(_, rank)| **rank);
         let gauges = Gauges::default();
-        for ((workload, reason), severity) in findings.into_iter().take(MAX_SERIES) {
+        for ((workload, reason), rank) in findings.into_iter().take(MAX_SERIES) {
             let labels = [
-                ("severity", format!("{severity:?}")),
+                ("severity", format!("{:?}", rank.severity)),
                 ("reason", format!("{reason:?}")),
                 (
                     "workload_namespace",
                     workload.namespace().unwrap_or_default().to_owned(),
                 ),
                 ("workload", workload.to_string()),
+                ("certain", (!rank.is_uncertain).to_string()),
             ];
             gauges.get_or_create(&labels).set(1);
         }
@@ -122,7 +138,7 @@ impl Summary {
             let count = self
                 .findings
                 .values()
-                .filter(|one| **one == severity)
+                .filter(|rank| rank.severity == severity)
                 .count();
             gauges
                 .get_or_create(&[("severity", format!("{severity:?}"))])

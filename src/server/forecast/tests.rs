@@ -7,7 +7,7 @@ use tower::ServiceExt as _;
 use super::*;
 use crate::cli::testing::{CLUSTER, served};
 
-const BLOCKED_DB: &str = r#"belay_forecast_finding{severity="Blocked",reason="BudgetAllowsNone",workload_namespace="shop",workload="StatefulSet/shop/db"} 1"#;
+const BLOCKED_DB: &str = r#"belay_forecast_finding{severity="Blocked",reason="BudgetAllowsNone",workload_namespace="shop",workload="StatefulSet/shop/db",certain="true"} 1"#;
 
 fn results(forecasts: &[Forecast]) -> Results {
     let results = Results::default();
@@ -165,6 +165,33 @@ async fn starting_pod_neither_starts_nor_interrupts_a_series() {
         results.replace(&forecasts).unwrap();
         assert_eq!(samples(&results, "_finding{").len(), expected, "{course:?}");
     }
+}
+
+#[tokio::test]
+async fn finding_is_certain_if_it_is_for_any_client_and_a_starting_pod_does_not_change_that() {
+    let template = served(CLUSTER, "").await.unwrap().remove(0);
+    let forecast = |certain: bool, course: Course| {
+        let mut blocker = finding(FindingReason::BudgetUsedByUnhealthyPods, "web");
+        blocker.certain = certain;
+        blocker.impact.course = course;
+        Forecast {
+            findings: vec![blocker],
+            ..template.clone()
+        }
+    };
+    let results = Results::default();
+    let is_certain_after = |forecasts: &[Forecast]| {
+        results.replace(forecasts).unwrap();
+        assert_eq!(samples(&results, "_finding{").len(), 1);
+        samples(&results, r#"certain="false""#).is_empty()
+    };
+
+    assert!(!is_certain_after(&[forecast(false, Course::Other)]));
+    assert!(is_certain_after(&[
+        forecast(false, Course::Other),
+        forecast(true, Course::Other)
+    ]));
+    assert!(is_certain_after(&[forecast(false, Course::Transient)]));
 }
 
 #[tokio::test]

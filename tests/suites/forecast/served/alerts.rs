@@ -129,8 +129,10 @@ fn promtool_fires_only_for_lasting_findings_and_failing_reads() {
     let tests = scenes.map(|(name, pods, fired)| {
         let series = pods.iter().enumerate().flat_map(|(pod, (finding, timestamp))| {
             let labels = format!(r#"namespace="belay-system",pod="{pod}""#);
+            // An uncertain finding lasts through every scene.
             [
-                json!({"series": format!(r#"belay_forecast_finding{{{labels},severity="Blocked"}}"#), "values": finding}),
+                json!({"series": format!(r#"belay_forecast_finding{{{labels},severity="Blocked",certain="true"}}"#), "values": finding}),
+                json!({"series": format!(r#"belay_forecast_finding{{{labels},severity="Blocked",certain="false"}}"#), "values": "1x90"}),
                 json!({"series": format!("{TIMESTAMP}{{{labels}}}"), "values": timestamp}),
             ]
         });
