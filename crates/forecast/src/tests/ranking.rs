@@ -49,6 +49,7 @@ fn outage_that_is_mostly_a_grace_period_is_a_limit() {
         drained: &'static [&'static str],
         storage: Storage,
         startup_seconds: u32,
+        sleep_seconds: u32,
         expected: &'static str,
     }
     let case = |kind, expected| Case {
@@ -57,6 +58,7 @@ fn outage_that_is_mostly_a_grace_period_is_a_limit() {
         drained: &["n1"],
         storage: Storage::Shared,
         startup_seconds: 10,
+        sleep_seconds: 0,
         expected,
     };
     let table = [
@@ -71,6 +73,15 @@ fn outage_that_is_mostly_a_grace_period_is_a_limit() {
             ..case(PARALLEL, "for about 2 min")
         },
         Case {
+            sleep_seconds: 25,
+            ..case(PARALLEL, "for about 40 s")
+        },
+        Case {
+            sleep_seconds: 25,
+            storage: Storage::Attached,
+            ..case(Deployment, "for about 40 s")
+        },
+        Case {
             nodes: &[1, 2],
             drained: &[],
             ..case(PARALLEL, "for up to")
@@ -81,6 +92,7 @@ fn outage_that_is_mostly_a_grace_period_is_a_limit() {
             .workload(case.kind, "web", case.nodes)
             .with(|facts| {
                 for pod in &mut facts.pods {
+                    pod.sleep_seconds = case.sleep_seconds;
                     pod.storage = case.storage;
                     pod.startup_seconds = Some(case.startup_seconds);
                 }
