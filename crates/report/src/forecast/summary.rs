@@ -300,7 +300,7 @@ pub(crate) fn image_pulls(forecast: &Forecast) -> Option<&'static str> {
         .findings
         .iter()
         .any(|finding| finding.severity == Severity::Downtime);
-    has_outage.then_some("Outages exclude the time to pull images.")
+    has_outage.then_some("Outages exclude image pulls, unless the running pod needed one to start.")
 }
 
 /// Describes the assumed eviction client and whether Belay takes part, or what an outage assumes.

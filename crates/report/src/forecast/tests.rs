@@ -37,7 +37,7 @@ Warnings
 
 Assumed eviction client (--evictor): kubectl. It adds no surge nodes and waits indefinitely.
 Belay is installed, so its policies and busy rules apply.
-Outages exclude the time to pull images.
+Outages exclude image pulls, unless the running pod needed one to start.
 Use -o wide for every finding, fix and pod, or -o html for a timeline.
 
 Details and fixes
