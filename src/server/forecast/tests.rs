@@ -278,7 +278,7 @@ async fn names_stay_text() {
     let results = results(&forecasts);
     let lines = samples(&results, "up 0");
     assert!(
-        lines[0].ends_with(r#"workload="Deployment/shop/<script>\"} 1\nup 0\\"} 1"#),
+        lines[0].ends_with(r#"workload="Deployment/shop/<script>\"} 1\nup 0\\",certain="true"} 1"#),
         "{lines:?}"
     );
     for path in ["/", "/kubectl.html"] {

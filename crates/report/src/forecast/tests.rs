@@ -195,7 +195,7 @@ fn assumptions_describe_the_client_and_belay() {
         "{outage:?}"
     );
     assert!(outage[1].contains("add about 6 min"), "{outage:?}");
-    assert!(outage[2].contains("pull images"), "{outage:?}");
+    assert!(outage[2].contains("image pulls"), "{outage:?}");
 }
 
 #[test]
