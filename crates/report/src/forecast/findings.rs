@@ -186,29 +186,13 @@ fn collapse<'a>(
             }
             Group::Folded(_) => titled(
                 format!(
-                    "Short restarts of {count} without a Service, such as {}",
+                    "Short restarts of {count} without a known Service, such as {}",
                     name(first)
                 ),
                 Some(first),
             ),
             _ if members.len() == 1 => single(first, Nodes::InMessage, Detail::Collapsed),
-            Group::Listed(_) | Group::Reason(_) => {
-                let doubt = if first.certain { "" } else { " (uncertain)" };
-                let title = format!(
-                    "{:?}: {}{doubt} and {}",
-                    first.reason,
-                    first.workload,
-                    counted(members.len() - 1, "more workload")
-                );
-                Entry {
-                    title,
-                    message: format!("For the first workload: {}", first.message),
-                    dependents: None,
-                    fix: first.fix.lines().collect(),
-                    finding: Some(first),
-                    is_single: false,
-                }
-            }
+            Group::Listed(_) | Group::Reason(_) => several(first, &members),
         })
     };
     groups.into_iter().filter_map(entry).collect()
@@ -235,6 +219,35 @@ fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
         dependents: None,
         fix: Vec::new(),
         finding,
+        is_single: false,
+    }
+}
+
+/// Describes findings with one reason by the first.
+fn several<'a>(first: &'a Finding, members: &[&Finding]) -> Entry<'a> {
+    let doubt = if first.certain { "" } else { " (uncertain)" };
+    let title = format!(
+        "{:?}: {}{doubt} and {}",
+        first.reason,
+        first.workload,
+        counted(members.len() - 1, "more workload")
+    );
+
+    // A second replica can be right for the first workload, and split the data of the next.
+    let shares_fix =
+        first.severity == Severity::Warning || members.iter().all(|one| one.fix == first.fix);
+    let (fix, hint) = if shares_fix {
+        (first.fix.lines().collect(), "")
+    } else {
+        (Vec::new(), " Use -o wide for each workload's fix.")
+    };
+
+    Entry {
+        title,
+        message: format!("For the first workload: {}{hint}", first.message),
+        dependents: None,
+        fix,
+        finding: Some(first),
         is_single: false,
     }
 }

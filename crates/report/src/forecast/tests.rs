@@ -232,6 +232,28 @@ fn screen_collapses_findings_but_shows_every_reason() {
 }
 
 #[test]
+fn collapsed_workloads_do_not_share_the_fix_of_the_first() {
+    let findings = (0..20).map(|index| Finding {
+        fix: format!("# Advice for w{index}."),
+        ..finding(
+            Severity::Downtime,
+            FindingReason::NoReplicaLeft,
+            &format!("w{index}"),
+        )
+    });
+    let forecast = Forecast {
+        findings: findings.collect(),
+        ..blocked("")
+    };
+
+    let screen = rendered(write_screen, &forecast, None);
+
+    assert!(screen.contains("# Advice for w17."), "{screen}");
+    assert!(!screen.contains("# Advice for w18."), "{screen}");
+    assert!(screen.contains("each workload's fix"), "{screen}");
+}
+
+#[test]
 fn screen_grows_only_by_one_line_per_distinct_command() {
     let reasons = [
         FindingReason::BudgetAllowsNone,
