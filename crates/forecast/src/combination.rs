@@ -27,7 +27,7 @@ impl Forecast {
         all.warnings.push(warning.clone());
         all.warnings.sort();
         all.warnings.dedup();
-        all.input.other_client = Some(warning);
+        all.input.premise = Some(warning);
         Some(all)
     }
 

@@ -88,9 +88,10 @@ pub fn forecast(
         finding.fix = fixes::without_commands(&finding.fix);
     }
     if let Some(drain) = drain.filter(|drain| !drain.client.rollout.can_surge()) {
-        forecast
-            .warnings
-            .extend(client_warnings(drain, &model, &forecast));
+        let premise = lasting_cordons(drain, &model);
+        forecast.warnings.extend(premise.clone());
+        forecast.input.premise = premise;
+        forecast.warnings.extend(client_warnings(drain, &forecast));
     }
     forecast.warnings.extend(warnings);
     forecast.warnings.extend(model.warnings());
@@ -176,8 +177,20 @@ fn stuck_attachments(facts: &Facts, forecast: &Forecast) -> Option<Warning> {
     )
 }
 
+/// Returns a warning if `belay drain` leaves no node for any pod, which explains most findings.
+fn lasting_cordons(drain: &Drain, model: &Model) -> Option<Warning> {
+    if drain.client.rollout.scales_down || !drain.cordons_all_nodes(model) {
+        return None;
+    }
+    Some(Warning::new(
+        WarningReason::AssumedSetting,
+        "All nodes remain cordoned. Select fewer nodes, or use `belay drain --exec`, which `belay forecast \
+         --maintenance` simulates.",
+    ))
+}
+
 /// Returns what is assumed about `belay drain` or Cluster Autoscaler.
-fn client_warnings(drain: &Drain, model: &Model, forecast: &Forecast) -> Vec<Warning> {
+fn client_warnings(drain: &Drain, forecast: &Forecast) -> Vec<Warning> {
     let assumed = |message: &str| Warning::new(WarningReason::AssumedSetting, message);
     if drain.client.rollout.scales_down {
         return vec![assumed(
@@ -186,12 +199,6 @@ fn client_warnings(drain: &Drain, model: &Model, forecast: &Forecast) -> Vec<War
         )];
     }
     let mut warnings = Vec::new();
-    if drain.cordons_all_nodes(model) {
-        warnings.push(assumed(
-            "All nodes remain cordoned. Select fewer nodes, or use `belay drain --exec`, which `belay forecast \
-             --maintenance` simulates.",
-        ));
-    }
     let slow: Vec<&str> = forecast
         .slow_nodes(drain.maintenance_seconds.unwrap_or(0))
         .collect();

@@ -233,7 +233,7 @@ impl Forecaster<'_> {
         facts.warnings.extend(other_client.clone());
         let mut forecast = belay_forecast::forecast(builder, now, options, facts, query)
             .inspect_err(|_| (self.on_failure)(&about))?;
-        forecast.input.other_client = other_client;
+        forecast.input.premise = other_client.or(forecast.input.premise);
         Ok(Forecast {
             source: about.name,
             ..forecast

@@ -47,8 +47,8 @@ fn write_verdict(page: &mut Page, forecast: &Forecast) {
         summary::tone(forecast),
         &format!(". {}", summary::headline(forecast)),
     );
-    let (other_client, _) = summary::warnings(forecast);
-    for line in other_client
+    let (premise, _) = summary::warnings(forecast);
+    for line in premise
         .into_iter()
         .chain(summary::manifests(forecast))
         .chain([summary::overview(forecast)])

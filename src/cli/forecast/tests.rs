@@ -381,11 +381,7 @@ async fn each_node_is_forecast_with_its_client() {
             subjects(&parts),
             "{flags}"
         );
-        assert_eq!(
-            combined.input.other_client.is_some(),
-            parts.len() > 1,
-            "{flags}"
-        );
+        assert_eq!(combined.input.premise.is_some(), parts.len() > 1, "{flags}");
     }
 }
 
@@ -423,9 +419,22 @@ metadata: {name: node-4, annotations: {cluster.x-k8s.io/machine: md-0-abcde}}
         ("--evictor kubectl", false),
         ("node-1", false),
     ] {
-        let hint = forecast_dump(&dump, flags).await.input.other_client;
+        let hint = forecast_dump(&dump, flags).await.input.premise;
         let names_client = hint.is_some_and(|one| one.message.contains("--evictor cluster-api"));
         assert_eq!(names_client, has_hint, "{flags}");
+    }
+}
+
+#[tokio::test]
+async fn cordon_of_all_nodes_is_stated_before_the_findings() {
+    for (flags, is_stated) in [
+        ("--all --evictor belay", true),
+        ("--all --evictor belay --maintenance 5m", false),
+        ("node-1 --evictor belay", false),
+    ] {
+        let premise = forecast_dump(CLUSTER, flags).await.input.premise;
+        let suggests_flag = premise.is_some_and(|one| one.message.contains("--maintenance"));
+        assert_eq!(suggests_flag, is_stated, "{flags}");
     }
 }
 

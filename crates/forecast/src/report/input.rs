@@ -28,9 +28,10 @@ pub struct InputSummary {
     /// The workloads of which the dump lacks pods.
     #[serde(skip)]
     pub missing_pods: Vec<MissingPods>,
-    /// The warning that the nodes identify another eviction client. It is also one of the forecast's warnings.
+    /// The warning that the reader needs before any finding, for example that the nodes identify another eviction client.
+    /// It is also one of the forecast's warnings.
     #[serde(skip)]
-    pub other_client: Option<belay_plan_types::Warning>,
+    pub premise: Option<belay_plan_types::Warning>,
 }
 
 /// A workload whose status reports more available pods than a dump has.

@@ -140,7 +140,7 @@ pub(super) fn is_unchecked(forecast: &Forecast) -> bool {
 
 /// Returns the warning that belongs below the headline, and the other warnings.
 pub(crate) fn warnings(forecast: &Forecast) -> (Option<String>, Vec<Warning>) {
-    let first = forecast.input.other_client.as_ref();
+    let first = forecast.input.premise.as_ref();
     (
         first.map(|one| one.message.clone()),
         forecast

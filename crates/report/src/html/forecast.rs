@@ -41,7 +41,7 @@ struct Page<'a> {
     advice: Option<String>,
     /// The CSS class of the verdict.
     tone: &'static str,
-    other_client: Option<String>,
+    premise: Option<String>,
     figures: Vec<(usize, &'static str)>,
     warnings: Vec<Warning>,
     assumptions: Vec<String>,
@@ -58,7 +58,7 @@ struct Page<'a> {
 
 /// Renders the page for a forecast.
 pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
-    let (other_client, warnings) = summary::warnings(forecast);
+    let (premise, warnings) = summary::warnings(forecast);
     let page = Page {
         style: STYLE,
         style_digest: sha256(STYLE),
@@ -74,7 +74,7 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
             Tone::Bad => "bad",
             Tone::Head | Tone::Waiting => "caution",
         },
-        other_client,
+        premise,
         figures: workloads::figures(forecast),
         warnings,
         assumptions: summary::assumptions(forecast),
