@@ -83,11 +83,11 @@ pub use options::{Options, Preferences};
 pub use owners::{ReplicaSetOwners, WorkloadRef};
 pub use pinning::NodeConstraint;
 pub use pod::{
-    Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir,
-    EphemeralVolume, ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod,
-    PodCondition, PodOs, PodSpec, PodStatus, Port, Present, PvcVolumeSource, RestartRule, Role,
-    Running, SecurityContext, SecurityLevel, SecurityPolicy, SecurityViolations, Toleration,
-    Volume,
+    Claim, ClaimStatus, Container, ContainerResources, ContainerRole, ContainerState,
+    ContainerStatus, EmptyDir, EphemeralVolume, ExtendedClaimStatus, Gate, Hook, HostPath,
+    Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus, Port, Present,
+    PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, SecurityPolicy,
+    SecurityViolations, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,

@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use self::full_container::FullContainer;
 pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
-pub use self::role::Role;
+pub use self::role::ContainerRole;
 pub use self::security::{SecurityContext, SecurityLevel, SecurityPolicy, SecurityViolations};
 use super::{
     Affinity, ConfigMapUse, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption,
@@ -318,7 +318,7 @@ pub struct Container {
     pub args: Vec<String>,
     /// What its image, name and ports show it to be.
     #[serde(skip_serializing_if = "is_default")]
-    pub role: Option<Role>,
+    pub role: Option<ContainerRole>,
     /// The Services that its environment values and arguments can refer to.
     #[serde(skip)]
     pub services: Vec<ServiceDigest>,

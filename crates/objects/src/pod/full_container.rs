@@ -4,7 +4,8 @@
 use serde::Deserialize;
 
 use super::{
-    Container, ContainerResources, Lifecycle, Port, Present, RestartRule, Role, SecurityContext,
+    Container, ContainerResources, ContainerRole, Lifecycle, Port, Present, RestartRule,
+    SecurityContext,
 };
 use crate::autoscaler_flags::{CommandLine, EnvVar};
 use crate::service_references::config_maps::EnvSource;
@@ -27,7 +28,7 @@ pub(super) struct FullContainer {
     image: Option<String>,
     /// Only a snapshot has it, instead of the image.
     #[serde(default)]
-    role: Option<Role>,
+    role: Option<ContainerRole>,
     #[serde(default, deserialize_with = "or_default")]
     command: Vec<Option<String>>,
     #[serde(default, deserialize_with = "or_default")]
@@ -69,7 +70,11 @@ impl From<FullContainer> for Container {
             .collect();
         let role = full.role.or_else(|| {
             let ports = full.ports.iter().map(|port| port.container_port);
-            Role::of_container(&full.name, full.image.as_deref().unwrap_or_default(), ports)
+            ContainerRole::of_container(
+                &full.name,
+                full.image.as_deref().unwrap_or_default(),
+                ports,
+            )
         });
         let FullContainer {
             name,

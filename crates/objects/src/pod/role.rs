@@ -62,13 +62,13 @@ const PORTS: [i32; 20] = [
 
 /// What a container is known to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Role {
+pub enum ContainerRole {
     DataStore,
     /// An exporter, a proxy or a sidecar. It can have a server's name or port, but keeps no data.
     Helper,
 }
 
-impl Role {
+impl ContainerRole {
     /// Classifies a container. The image is the best evidence, because a container is often named after its chart.
     pub(super) fn of_container(
         name: &str,
@@ -97,8 +97,8 @@ impl Role {
 
 /// Returns whether a pod with these containers keeps data. Its first container that is not a helper decides, so a cache
 /// that runs as an application's sidecar does not count.
-pub(super) fn keeps_data(mut roles: impl Iterator<Item = Option<Role>>) -> bool {
-    roles.find(|role| *role != Some(Role::Helper)) == Some(Some(Role::DataStore))
+pub(super) fn keeps_data(mut roles: impl Iterator<Item = Option<ContainerRole>>) -> bool {
+    roles.find(|role| *role != Some(ContainerRole::Helper)) == Some(Some(ContainerRole::DataStore))
 }
 
 /// A server's name before another word, as in `kafka-ui`, indicates a client.

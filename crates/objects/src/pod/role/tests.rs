@@ -17,8 +17,8 @@ fn image_of_a_server_is_a_data_store() {
         "neo4j:5",
         "ghcr.io/dexidp/dex:v2.45.1",
     ] {
-        let role = Role::of_container("metrics", image, std::iter::empty());
-        assert_eq!(role, Some(Role::DataStore), "{image}");
+        let role = ContainerRole::of_container("metrics", image, std::iter::empty());
+        assert_eq!(role, Some(ContainerRole::DataStore), "{image}");
     }
 }
 
@@ -35,7 +35,7 @@ fn image_of_a_client_is_not_a_data_store() {
         "redis.example.com/server",
         "example.com/index",
     ] {
-        let role = Role::of_container("main", image, [8080].into_iter());
+        let role = ContainerRole::of_container("main", image, [8080].into_iter());
         assert_eq!(role, None, "{image}");
     }
 }
@@ -45,38 +45,38 @@ fn port_of_a_server_counts_unless_the_container_is_a_helper() {
     struct Case {
         name: &'static str,
         image: &'static str,
-        expected: Role,
+        expected: ContainerRole,
     }
     let cases = [
         Case {
             name: "main",
             image: "example.com/custom",
-            expected: Role::DataStore,
+            expected: ContainerRole::DataStore,
         },
         Case {
             name: "main",
             image: "edoburu/pgbouncer",
-            expected: Role::Helper,
+            expected: ContainerRole::Helper,
         },
         Case {
             name: "main",
             image: "example.com/cloud-sql-proxy:2",
-            expected: Role::Helper,
+            expected: ContainerRole::Helper,
         },
         Case {
             name: "main",
             image: "oliver006/redis_exporter",
-            expected: Role::Helper,
+            expected: ContainerRole::Helper,
         },
         Case {
             name: "main",
             image: "registry.k8s.io/ingress-nginx/controller",
-            expected: Role::Helper,
+            expected: ContainerRole::Helper,
         },
         Case {
             name: "sql-proxy",
             image: "example.com/custom",
-            expected: Role::Helper,
+            expected: ContainerRole::Helper,
         },
     ];
     for Case {
@@ -85,15 +85,15 @@ fn port_of_a_server_counts_unless_the_container_is_a_helper() {
         expected,
     } in cases
     {
-        let role = Role::of_container(name, image, [8080, 5432].into_iter());
+        let role = ContainerRole::of_container(name, image, [8080, 5432].into_iter());
         assert_eq!(role, Some(expected), "{name} {image}");
     }
 }
 
 #[test]
 fn first_container_that_is_not_a_helper_decides() {
-    let store = Some(Role::DataStore);
-    let helper = Some(Role::Helper);
+    let store = Some(ContainerRole::DataStore);
+    let helper = Some(ContainerRole::Helper);
 
     assert!(keeps_data([store, None].into_iter()));
     assert!(keeps_data([helper, store].into_iter()));
