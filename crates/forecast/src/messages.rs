@@ -337,11 +337,11 @@ pub(crate) fn failed_eviction_webhook(name: &str) -> String {
 
 /// Formats an outage, of which `grace_seconds` are a grace period. That is a limit, and most pods exit long before it.
 pub fn outage_length(seconds: u64, grace_seconds: u64) -> String {
-    let qualifier = if grace_seconds > seconds / 2 {
-        "up to"
-    } else {
-        "about"
-    };
+    length(seconds, grace_seconds > seconds / 2)
+}
+
+pub(crate) fn length(seconds: u64, is_limit: bool) -> String {
+    let qualifier = if is_limit { "up to" } else { "about" };
     format!("{qualifier} {}", format_duration(seconds))
 }
 

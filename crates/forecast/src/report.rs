@@ -18,6 +18,7 @@ pub use self::impact::{Course, Fold, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
+use crate::messages;
 
 /// What happens if the nodes are drained or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -96,6 +97,9 @@ pub struct LongestWait {
     /// The busy rule that is assumed to hold the pod until its deadline. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub busy_rule: Option<String>,
+    /// The pod has a long grace period, and can exit much earlier.
+    #[serde(skip)]
+    pub is_limit: bool,
 }
 
 impl Forecast {
@@ -105,6 +109,12 @@ impl Forecast {
             .as_ref()
             .map(|settings| settings.name)
             .unwrap_or_default()
+    }
+
+    /// Describes [`Self::estimated_seconds`], as "about 2 min". If a long grace period decides it, it is only a limit.
+    pub fn estimated_length(&self) -> Option<String> {
+        let is_limit = self.longest_wait.as_ref().is_some_and(|wait| wait.is_limit);
+        Some(messages::length(self.estimated_seconds?, is_limit))
     }
 
     /// Returns the findings that are not accepted.

@@ -183,16 +183,18 @@ impl Proposal {
             0,
             &format!("Nodes, in order: {}. {cordons}", list_at_most(nodes, 50)),
         );
-        let Some(seconds) = forecast.estimated_seconds.filter(|_| nodes.len() > 1) else {
+        if nodes.len() <= 1 {
+            return;
+        }
+        let (Some(seconds), Some(length)) =
+            (forecast.estimated_seconds, forecast.estimated_length())
+        else {
             return;
         };
         let limit = counted(self.parallel, "node");
         page.paragraph(
             0,
-            &format!(
-                "With at most {limit} at a time, the run takes about {}{excluded}.",
-                duration(seconds)
-            ),
+            &format!("With at most {limit} at a time, the run takes {length}{excluded}."),
         );
         if let Some((parallel, faster)) = forecast.schedule.faster {
             page.paragraph(

@@ -67,24 +67,7 @@ impl Run<'_> {
         if let Some(drain) = self.drains.get_mut(&node) {
             drain.remaining.remove(&pod);
             let seconds = self.now - drain.start;
-            if seconds
-                > self
-                    .longest_wait
-                    .as_ref()
-                    .map_or(USUAL_WAIT_SECONDS, |wait| wait.seconds)
-            {
-                let busy_rule = self
-                    .inventory
-                    .pod(pod)
-                    .busy
-                    .as_ref()
-                    .map(|busy| busy.rule.clone());
-                self.longest_wait = Some(LongestWait {
-                    pod: self.inventory.pod_name(pod),
-                    seconds,
-                    busy_rule,
-                });
-            }
+            self.keep_longest_wait(pod, seconds);
         }
         if self
             .replica_mut(pod)
@@ -94,6 +77,24 @@ impl Run<'_> {
         {
             self.create(pod);
         }
+    }
+
+    /// Records that a drain has waited this long for the pod, unless it has waited longer for another one.
+    fn keep_longest_wait(&mut self, pod: PodIndex, seconds: u64) {
+        let longest = self.longest_wait.as_ref().map(|wait| wait.seconds);
+        if seconds <= longest.unwrap_or(USUAL_WAIT_SECONDS) {
+            return;
+        }
+
+        let inventory = self.inventory;
+        let facts = inventory.pod(pod);
+        let after_sleep = u64::from(facts.grace_seconds) - inventory.shortest_stop_seconds(pod);
+        self.longest_wait = Some(LongestWait {
+            pod: inventory.pod_name(pod),
+            seconds,
+            busy_rule: facts.busy.as_ref().map(|busy| busy.rule.clone()),
+            is_limit: after_sleep > USUAL_WAIT_SECONDS,
+        });
     }
 
     /// Reports a pod that never terminates. Returns when the client stops waiting for it.

@@ -147,3 +147,33 @@ fn grace_period_does_not_hide_replacements_that_are_too_slow() {
     );
     assert!(forecast.findings[0].message.contains("replaced too slowly"));
 }
+
+#[test]
+fn duration_of_the_drains_is_a_limit_if_a_long_grace_period_decides_it() {
+    struct Case {
+        grace_seconds: u32,
+        sleep_seconds: u32,
+        expected: &'static str,
+    }
+    let cases = [
+        Case {
+            grace_seconds: WEEK,
+            sleep_seconds: 0,
+            expected: "up to 168 h",
+        },
+        Case {
+            grace_seconds: 30,
+            sleep_seconds: 0,
+            expected: "about 30 s",
+        },
+        Case {
+            grace_seconds: 1800,
+            sleep_seconds: 1750,
+            expected: "about 30 min",
+        },
+    ];
+    for case in cases {
+        let forecast = members(&[1, 2, 3], case.grace_seconds, case.sleep_seconds).drain(&["n1"]);
+        assert_eq!(forecast.estimated_length().as_deref(), Some(case.expected));
+    }
+}

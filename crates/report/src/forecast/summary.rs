@@ -196,8 +196,8 @@ fn explanation(forecast: &Forecast) -> String {
     match forecast.result {
         ForecastResult::Completes => {
             let time = forecast
-                .estimated_seconds
-                .map(|seconds| format!(" in about {}", duration(seconds)));
+                .estimated_length()
+                .map(|length| format!(" in {length}"));
             let forced = match names(NodeResult::Forced).len() {
                 0 => String::new(),
                 count => format!(", {count} by force"),
