@@ -1,13 +1,14 @@
 //! Combines the forecasts of several eviction clients, each of which drains different nodes of one cluster.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::wording::counted;
 use belay_plan_types::{Warning, WarningReason};
 
 use crate::harm;
-use crate::report::{Finding, Forecast, ForecastResult};
+use crate::report::{Finding, Forecast, ForecastResult, Severity, WorkloadId};
 
 impl Forecast {
     /// Returns one forecast in which the clients drain their nodes one after another. `None` if there is no forecast.
@@ -22,6 +23,7 @@ impl Forecast {
         for part in parts {
             all.append(part);
         }
+        withdraw_partial_handovers(&mut all.findings);
         all.findings = merge_findings(all.findings);
         all.count_preventable();
         all.warnings.push(warning.clone());
@@ -61,8 +63,28 @@ impl Forecast {
             let lowest = self.guaranteed.entry(workload).or_insert(ready);
             lowest.fewest = lowest.fewest.min(ready.fewest);
         }
+        // Only a forecast with an outage lists these.
+        if self.input.unread_address_sources.is_empty() {
+            self.input.unread_address_sources = part.input.unread_address_sources;
+        }
         self.findings.append(&mut part.findings);
         self.warnings.append(&mut part.warnings);
+    }
+}
+
+/// A handover keeps a workload available only if it does so with every client.
+fn withdraw_partial_handovers(findings: &mut [Finding]) {
+    let unprotected: BTreeSet<WorkloadId> = findings
+        .iter()
+        .filter(|one| one.severity <= Severity::Downtime && !one.impact.is_preventable)
+        .map(|one| one.workload.clone())
+        .collect();
+    for finding in findings {
+        if unprotected.contains(&finding.workload) {
+            finding.opt_in = None;
+            finding.impact.is_preventable = false;
+            finding.impact.is_preventable_by_drain = false;
+        }
     }
 }
 
@@ -71,8 +93,10 @@ fn merge_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.sort_by_key(|one| {
         (
             one.severity,
-            !one.certain,
+            one.impact.harm,
             one.ready.map(|ready| ready.fewest),
+            !one.certain,
+            Reverse(one.impact.seconds),
         )
     });
     let mut by_subject = BTreeMap::new();
@@ -81,11 +105,12 @@ fn merge_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
             Entry::Vacant(entry) => {
                 entry.insert(finding);
             }
-            Entry::Occupied(mut worst) => {
-                let nodes = &mut worst.get_mut().nodes;
-                nodes.append(&mut finding.nodes);
-                nodes.sort_unstable();
-                nodes.dedup();
+            Entry::Occupied(entry) => {
+                let worst = entry.into_mut();
+                worst.certain |= finding.certain && finding.severity == worst.severity;
+                worst.nodes.append(&mut finding.nodes);
+                worst.nodes.sort_unstable();
+                worst.nodes.dedup();
             }
         }
     }

@@ -3,6 +3,7 @@
 mod admission;
 mod affinity;
 mod budgets;
+mod combination;
 mod drains;
 mod fixes;
 mod grace;
