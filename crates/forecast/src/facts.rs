@@ -137,7 +137,7 @@ pub struct Workload {
     pub is_recreated: bool,
     /// The pods are a well-known database, broker or cache, so a second copy would split their data.
     pub keeps_data: bool,
-    /// The handover annotation is already [`OPT_IN`], but has no effect without the webhook.
+    /// An annotation or a HandoverPolicy already enables `opt_in`, so only the webhook is missing.
     pub has_opted_in: bool,
     pub autoscaler: Option<Autoscaler>,
     /// The webhooks that fail closed and must admit each new pod, as indexes into [`Facts::webhooks`].

@@ -225,25 +225,31 @@ impl Handovers {
                     }
                 }
             }
-            if !is_held {
-                let opted_in = DeploymentView {
-                    handover: Some(OPT_IN.to_owned()),
-                    ..deployment.clone()
-                };
-                IndexSink(index.clone()).apply(opted_in);
-                let held = groups
-                    .iter()
-                    .find_map(|group| handover(&index, installation, &group.sample, now));
-                // With `Recreate`, a handover still interrupts the workload. Two copies of a data store split its data.
-                workload.opt_in = held.filter(|held| !held.stops_first && !workload.keeps_data);
-                workload.has_opted_in = deployment.handover.as_deref() == Some(OPT_IN);
-                let detached = workload.opt_in.filter(|held| held.mode == Mode::Detach);
-                workload.standalone = detached.map(|held| {
-                    standalone::check_spec(deployment)
-                        .map(|()| held)
-                        .map_err(|skip| skip.to_string())
-                });
+            // Two copies of a data store split its data.
+            if is_held || workload.keeps_data {
+                continue;
             }
+
+            let own = if installation.state == BelayState::NotInstalled {
+                uninterrupted_handover(&index, installation, groups, now)
+            } else {
+                None
+            };
+            let opted_in = DeploymentView {
+                handover: Some(OPT_IN.to_owned()),
+                ..deployment.clone()
+            };
+            IndexSink(index.clone()).apply(opted_in);
+            let automatic = uninterrupted_handover(&index, installation, groups, now);
+
+            workload.has_opted_in = own.is_some();
+            workload.opt_in = own.or(automatic);
+            let detached = automatic.filter(|held| held.mode == Mode::Detach);
+            workload.standalone = detached.map(|held| {
+                standalone::check_spec(deployment)
+                    .map(|()| held)
+                    .map_err(|skip| skip.to_string())
+            });
         }
     }
 
@@ -363,6 +369,19 @@ impl Handovers {
         }
         index
     }
+}
+
+/// Returns the handover of a workload, unless it stops the old pod first, as with `Recreate`.
+fn uninterrupted_handover(
+    index: &Index,
+    installation: &Installation,
+    groups: &[PodGroup],
+    now: Timestamp,
+) -> Option<Handover> {
+    groups
+        .iter()
+        .find_map(|group| handover(index, installation, &group.sample, now))
+        .filter(|held| !held.stops_first)
 }
 
 /// Returns the handover that an eviction of the pod starts, or `None` if the webhook allows the eviction.

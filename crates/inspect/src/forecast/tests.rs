@@ -322,6 +322,50 @@ fn handover_needs_belay_and_an_opt_in() {
 }
 
 #[test]
+fn any_annotation_or_policy_that_enables_handovers_is_an_opt_in() {
+    struct Case {
+        annotation: Option<&'static str>,
+        has_policy: bool,
+        has_opted_in: bool,
+    }
+    let annotated = |value, has_opted_in| Case {
+        annotation: Some(value),
+        has_policy: false,
+        has_opted_in,
+    };
+    let cases = [
+        annotated("Auto", true),
+        annotated("auto", true),
+        annotated("Restart", true),
+        annotated("Off", false),
+        Case {
+            annotation: None,
+            has_policy: true,
+            has_opted_in: true,
+        },
+        Case {
+            annotation: None,
+            has_policy: false,
+            has_opted_in: false,
+        },
+    ];
+    for case in cases {
+        let mut objects = web(&json!({"replicas": 1}), case.annotation);
+        if case.has_policy {
+            let spec = json!({"targetRef": {"name": "web"}});
+            objects.push(object("belay.dev/v1alpha1", "HandoverPolicy", "web", &spec));
+        }
+
+        let workload = facts_of(cluster(&objects), None).workloads.remove(0);
+        assert_eq!(
+            workload.has_opted_in, case.has_opted_in,
+            "{:?} {}",
+            case.annotation, case.has_policy
+        );
+    }
+}
+
+#[test]
 fn pod_that_can_run_only_on_its_node_is_evicted_last() {
     let member = |spec: &Value| {
         let mut member = owned(pod("db-0"), "apps/v1", "StatefulSet", "db");
