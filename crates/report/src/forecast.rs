@@ -28,6 +28,7 @@ pub fn write_for_drain(page: &mut Page, forecast: &Forecast) {
         page.gap();
         page.paragraph(0, assumption);
     }
+    write_opt_ins(page, forecast);
 }
 
 /// Writes every finding, and one row per node and per pod.

@@ -391,7 +391,7 @@ fn each_open_workload_is_opted_in_once() {
         ..complete()
     };
 
-    for write in [write_screen, write_wide] {
+    for write in [write_screen, write_wide, write_for_drain] {
         let text = rendered(write, &forecast, None);
         let (_, section) = text.split_once("\nOpt-in for the webhook\n").unwrap();
         let lines: Vec<&str> = section
