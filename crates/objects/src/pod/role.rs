@@ -31,9 +31,10 @@ const EDITIONS: &[&str] = &[
 /// The words in the name of a program that accompanies a server, or forwards to it.
 #[rustfmt::skip]
 const HELPERS: &[&str] = &[
-    "envoy", "exporter", "haproxy", "ingress", "maxscale", "mcrouter", "metrics", "odyssey",
-    "operator", "pgbouncer", "pgcat", "pgpool", "pooler", "proxy", "proxysql", "proxyv2",
-    "reloader", "router", "sidecar", "socat", "supavisor", "traefik", "tunnel", "twemproxy",
+    "backup", "envoy", "exporter", "filebeat", "fluent", "fluentd", "haproxy", "ingress",
+    "maxscale", "mcrouter", "metrics", "odyssey", "operator", "pgbouncer", "pgcat", "pgpool",
+    "pooler", "promtail", "proxy", "proxysql", "proxyv2", "reloader", "router", "sidecar", "socat",
+    "supavisor", "traefik", "tunnel", "twemproxy",
 ];
 
 /// The default client ports of servers. Ports that other programs often use, such as 8080 and 9000, are omitted.

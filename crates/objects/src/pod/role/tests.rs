@@ -100,3 +100,16 @@ fn first_container_that_is_not_a_helper_decides() {
     assert!(!keeps_data([None, store].into_iter()));
     assert!(!keeps_data([helper].into_iter()));
 }
+
+#[test]
+fn log_shipper_or_backup_before_a_server_does_not_hide_it() {
+    for image in [
+        "fluent/fluent-bit:3",
+        "grafana/promtail",
+        "example.com/postgres-backup-local",
+    ] {
+        let roles = [image, "postgres"]
+            .map(|image| ContainerRole::of_container("main", image, std::iter::empty()));
+        assert!(keeps_data(roles.into_iter()), "{image}");
+    }
+}
