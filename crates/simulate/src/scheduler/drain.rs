@@ -10,6 +10,7 @@ mod preemption;
 mod refusal;
 mod restarts;
 
+use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
 use super::pending::{PlacementKey, Scheduler};
@@ -20,6 +21,7 @@ use crate::ids::{GroupId, IdVec, NodeId, PodId, PoolId};
 use crate::model::{Cluster, Taint};
 use crate::names::Name;
 use crate::node_set::NodeSet;
+use anchors::CountedPods;
 use occupancy::{Occupant, families, initial_occupants};
 use preemption::Candidates;
 
@@ -77,6 +79,8 @@ pub(crate) struct Placer<'a> {
     moved_groups: HashMap<GroupId, Option<u32>>,
     /// The placement keys and priorities of the pods that found no node since the last change.
     failed: HashSet<(PlacementKey, i32)>,
+    /// Only a pod with both a volume and a required affinity needs this index.
+    counted_pods: OnceCell<CountedPods>,
 }
 
 impl<'a> Placer<'a> {
@@ -110,6 +114,7 @@ impl<'a> Placer<'a> {
             chosen_pods: HashSet::new(),
             moved_groups: HashMap::new(),
             failed: HashSet::new(),
+            counted_pods: OnceCell::new(),
         };
         for surge_node in initial.surge_nodes.iter() {
             placer.count_initial_pods(surge_node, -1);

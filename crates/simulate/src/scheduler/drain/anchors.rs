@@ -1,10 +1,14 @@
 //! Finds the pods that satisfy another pod's required affinity where that pod's volumes are available.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::Placer;
-use crate::ids::{GroupId, PodId};
+use crate::ids::{GroupId, NodeId, PodId};
+use crate::model::Cluster;
 use crate::node_set::NodeSet;
+
+/// The pods of the input that each topology group counts, with their nodes.
+pub(super) type CountedPods = HashMap<GroupId, Vec<(NodeId, PodId)>>;
 
 impl Placer<'_> {
     /// Returns the anchors of each required affinity term whose anchors can all run out of reach of the pod's volumes.
@@ -28,18 +32,25 @@ impl Placer<'_> {
         let reach = self.domains_in_reach(pod, group)?;
         let levels = self.scheduler.state.levels();
 
-        let mut anchors = Vec::new();
-        for node in reach.iter() {
-            for &anchor in &cluster.nodes[node].pods {
-                if anchor == pod || !rules(anchor).counted_in.contains(&group) {
-                    continue;
-                }
-                // A term that selects the pod does not restrict the anchor while the pod has no node.
-                let (following, others): (Vec<GroupId>, Vec<GroupId>) = rules(anchor)
-                    .affinity
-                    .iter()
-                    .partition(|term| rules(pod).counted_in.contains(term));
+        let counted = self.counted_pods.get_or_init(|| counted_pods(cluster));
+        let in_reach: Vec<PodId> = counted
+            .get(&group)?
+            .iter()
+            .filter(|(node, other)| reach.contains(*node) && *other != pod)
+            .map(|(_, other)| *other)
+            .collect();
 
+        // Replicas have the same requirements, so one of them stands for all.
+        let mut checked = HashSet::new();
+        let mut anchors = Vec::new();
+        for anchor in in_reach {
+            // A term that selects the pod does not restrict the anchor while the pod has no node.
+            let (following, others): (Vec<GroupId>, Vec<GroupId>) = rules(anchor)
+                .affinity
+                .iter()
+                .partition(|term| rules(pod).counted_in.contains(term));
+
+            if checked.insert(cluster.pods[anchor].placement_key()) {
                 let required = levels.required(anchor);
                 let mut elsewhere = self.feasible(anchor, required, &others);
                 elsewhere.subtract(&self.cordoned);
@@ -47,8 +58,8 @@ impl Placer<'_> {
                 if !self.has_node_with_capacity(anchor, required, &elsewhere) {
                     return None;
                 }
-                anchors.push((anchor, !following.is_empty()));
             }
+            anchors.push((anchor, !following.is_empty()));
         }
         Some(anchors)
     }
@@ -66,4 +77,16 @@ impl Placer<'_> {
             values.contains(&node_values[node])
         }))
     }
+}
+
+fn counted_pods(cluster: &Cluster) -> CountedPods {
+    let mut counted = CountedPods::new();
+    for node in cluster.nodes.ids() {
+        for &pod in &cluster.nodes[node].pods {
+            for group in &cluster.topology.rules_of(&cluster.pods[pod]).counted_in {
+                counted.entry(*group).or_default().push((node, pod));
+            }
+        }
+    }
+    counted
 }
