@@ -105,18 +105,41 @@ impl Run<'_> {
             return 0;
         }
         let inventory = self.inventory;
-        let (peers, per_turn) = match inventory.budgets.of(pod).first() {
-            Some(budget) if inventory.pod(pod).member_hold.is_none() => (
-                &inventory.budget(*budget).pods[..],
-                inventory.allowed_evictions(*budget).max(1),
-            ),
-            _ => (self.siblings(pod), 1),
+        let facts = inventory.pod(pod);
+        match inventory.budgets.of(pod).first() {
+            Some(budget) if facts.member_hold.is_none() => {
+                let waiting = self.count_waiting(pod, &inventory.budget(*budget).pods, |other| {
+                    inventory.budgets.of(other).contains(budget)
+                });
+                waiting.div_ceil(inventory.allowed_evictions(*budget).max(1).into())
+            }
+            _ => self.count_waiting(pod, self.siblings(pod), |other| {
+                inventory.pod(other).workload == facts.workload
+            }),
+        }
+    }
+
+    /// Counts the pod's `peers` that the current drains have not removed yet. `is_peer` must match the same pods.
+    fn count_waiting(
+        &self,
+        pod: PodIndex,
+        peers: &[PodIndex],
+        is_peer: impl Fn(PodIndex) -> bool,
+    ) -> u64 {
+        let is_waiting = |other: &&PodIndex| {
+            let drain = self.drain_of(**other);
+            **other != pod && drain.is_some_and(|drain| drain.remaining.contains(other))
         };
 
-        let waiting = peers
-            .iter()
-            .filter(|peer| **peer != pod && self.drain_of(**peer).is_some());
-        (waiting.count() as u64).div_ceil(per_turn.into())
+        // Reading all peers for each eviction would take quadratic time in a large workload.
+        let remaining = self.drains.values().map(|drain| &drain.remaining);
+        let count = if peers.len() <= remaining.clone().map(BTreeSet::len).sum() {
+            peers.iter().filter(is_waiting).count()
+        } else {
+            let draining = remaining.flatten().filter(|other| is_peer(**other));
+            draining.filter(is_waiting).count()
+        };
+        count as u64
     }
 
     /// Returns how many rounds of its workload's pods had to leave the node before the pod was evicted.
