@@ -1,6 +1,5 @@
 //! Reads the fields of one manifest by path, and records the fields that Kubernetes does not know.
 
-mod config_map_references;
 mod deserialize;
 mod path;
 mod schema;
@@ -179,7 +178,7 @@ impl<'a> Field<'a> {
     }
 
     /// Deserializes the value with a seed.
-    pub(crate) fn parse_with<S: DeserializeSeed<'a>>(
+    pub(crate) fn parse_with<S: DeserializeSeed<'a> + Copy>(
         &self,
         seed: S,
     ) -> Result<S::Value, InvalidField> {

@@ -85,8 +85,8 @@ pub use pinning::NodeConstraint;
 pub use pod::{
     Claim, ClaimStatus, Container, ContainerResources, ContainerRole, ContainerState,
     ContainerStatus, EmptyDir, EphemeralVolume, ExtendedClaimStatus, Gate, Hook, HostPath,
-    Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus, Port, Present,
-    PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, SecurityPolicy,
+    Lifecycle, OPTIONAL_FIELDS, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus, Port,
+    Present, PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, SecurityPolicy,
     SecurityViolations, Toleration, Volume,
 };
 pub use pod_affinity::{

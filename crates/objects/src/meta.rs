@@ -266,10 +266,14 @@ impl<'de> Visitor<'de> for RetainedKeys {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut retained = BTreeMap::new();
         while let Some(key) = map.next_key::<String>()? {
-            if self.0.contains(&&*key) {
-                retained.insert(key, map.next_value()?);
-            } else {
+            if !self.0.contains(&&*key) {
                 map.next_value::<IgnoredAny>()?;
+            } else if key == CLUSTER_API_MACHINE || VPA_MARKS.contains(&&*key) {
+                // Only the presence of these annotations matters, so any value is accepted.
+                let crate::LenientText(value) = map.next_value()?;
+                retained.insert(key, value.unwrap_or_default());
+            } else {
+                retained.insert(key, map.next_value()?);
             }
         }
         Ok(retained)

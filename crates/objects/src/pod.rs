@@ -26,6 +26,17 @@ use super::{
 };
 use crate::service_references::config_maps;
 
+/// The fields of a pod spec that only show dependents, or that only a snapshot has. If one of them is malformed, the
+/// object is read without them.
+pub const OPTIONAL_FIELDS: [&str; 6] = [
+    "configMap",
+    "envFrom",
+    "projected",
+    "role",
+    "sleepSeconds",
+    "valueFrom",
+];
+
 /// The pod conditions that are read. Their transition times do not affect a plan.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
 

@@ -17,7 +17,7 @@ use super::plain;
 use super::priorities;
 use super::related;
 use super::store::Entry;
-use super::syntax::{Syntax, read, read_object, read_with};
+use super::syntax::{Syntax, read, read_object};
 
 /// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
 /// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
@@ -116,7 +116,8 @@ pub(super) fn decode(
     let to_cause = |wrong: Malformed| (wrong.line, wrong.flaw.into());
     match read_as {
         ReadAs::Object(kind, upgrade) => {
-            let mut object = read_object(text, syntax, kind).map_err(to_cause)?;
+            let mut object =
+                read_object(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
             if let Some(upgrade) = upgrade {
                 upgrade(&mut object);
             }
@@ -125,7 +126,7 @@ pub(super) fn decode(
         }
         ReadAs::Related(kind) => {
             let object =
-                read_with(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
+                read_object(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
             Ok(related::to_entry(kind, &object)
                 .map_err(|cause| (1, cause))?
                 .map(Parsed::Related))

@@ -4,8 +4,10 @@
 //! struct is compiled only for a map, and the name of a field only for a string.
 
 mod error;
+mod optional_fields;
 mod parser;
 
+use belay_objects::LenientText;
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{
     DeserializeSeed, Error as _, Expected, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
@@ -13,6 +15,7 @@ use serde::de::{
 use serde::{Deserializer, forward_to_deserialize_any};
 
 use self::error::Error;
+pub use self::optional_fields::WithoutOptionalFields;
 use self::parser::{Collection, Erased, Hint, Part, Token, erase};
 
 /// Like [`DeserializeSeed::deserialize`]. The parser's errors keep only their text.
@@ -147,10 +150,14 @@ impl<'de> Deserializer<'de> for Erased<'_, 'de> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        visitor.visit_newtype_struct(self)
+        if name == LenientText::NAME {
+            self.read(Hint::LenientText, visitor, visit_any)
+        } else {
+            visitor.visit_newtype_struct(self)
+        }
     }
 
     fn deserialize_enum<V: Visitor<'de>>(

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 pub use crate::decode::whole_float;
-pub use crate::erased::deserialize_erased;
+pub use crate::erased::{WithoutOptionalFields, deserialize_erased};
 use crate::error::{Cause, ReadError};
 pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed, without_rust_terms};
 pub use crate::kinds::{ObjectType, TypeMeta};

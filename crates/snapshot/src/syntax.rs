@@ -1,9 +1,9 @@
 //! Chooses the parser for the text of one object.
 
-use belay_objects::{Kind, Object};
-use serde::de::DeserializeSeed;
+use serde::de::{DeserializeSeed, IgnoredAny};
 use serde_json::error::Category;
 
+use crate::erased::WithoutOptionalFields;
 use crate::error::Malformed;
 use crate::{full_yaml, plain};
 
@@ -27,12 +27,33 @@ pub fn read<'de, S: DeserializeSeed<'de> + Copy>(
     })
 }
 
-/// Like [`read`], but reuses the JSON deserializers that `belay-objects` has compiled.
-pub(super) fn read_object(text: &str, syntax: Syntax, kind: Kind) -> Result<Object, Malformed> {
-    read_with(text, syntax, kind, || kind.read_json(text))
+/// Like [`read`], but a malformed optional field is no error. `read_json` is the JSON deserializer that
+/// `belay-objects` has compiled for the kind.
+pub(super) fn read_object<'de, S: DeserializeSeed<'de> + Copy>(
+    text: &'de str,
+    syntax: Syntax,
+    kind: S,
+    read_json: impl FnOnce() -> serde_json::Result<S::Value>,
+) -> Result<S::Value, Malformed> {
+    read_with(text, syntax, kind, read_json)
+        .or_else(|error| read_without_optional_fields(text, syntax, kind).ok_or(error))
 }
 
-pub(super) fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
+fn read_without_optional_fields<'de, S: DeserializeSeed<'de> + Copy>(
+    text: &'de str,
+    syntax: Syntax,
+    kind: S,
+) -> Option<S::Value> {
+    let seed = WithoutOptionalFields(kind);
+    // `read` cannot tell from the errors of this seed that the text is not JSON.
+    if syntax == Syntax::Flow && serde_json::from_str::<IgnoredAny>(text).is_err() {
+        full_yaml::read_erased(text, seed).ok()
+    } else {
+        read(text, syntax, seed).ok()
+    }
+}
+
+fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
     text: &'de str,
     syntax: Syntax,
     seed: S,

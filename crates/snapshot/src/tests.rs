@@ -2,6 +2,7 @@ mod archives;
 mod devices;
 mod forms;
 mod found;
+mod optional_fields;
 mod refused;
 mod related;
 mod skipped;

@@ -1,18 +1,21 @@
 //! Deserializes a part of a parsed manifest, and reports the path of an invalid value.
 
 use belay_core::wording::without_value;
-use belay_snapshot::parsing::{deserialize_erased, whole_float, without_rust_terms};
+use belay_snapshot::parsing::{
+    WithoutOptionalFields, deserialize_erased, whole_float, without_rust_terms,
+};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
 use serde_path_to_error::{Segment, Track};
 
+use super::InvalidField;
 use super::path::{Path, Step};
-use super::{InvalidField, config_map_references};
 
 /// Deserializes the value at `path`. It uses the same trait object as the YAML parser, so no type is compiled twice.
-pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
+/// A malformed optional field is no error.
+pub(super) fn from_value<'de, S: DeserializeSeed<'de> + Copy>(
     value: &'de Value,
     path: &Path,
     seed: S,
@@ -23,6 +26,11 @@ pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
         seed,
     );
     result
+        .or_else(|error| {
+            WithoutOptionalFields(seed)
+                .deserialize(Lenient(value))
+                .map_err(|_| error)
+        })
         .map_err(|error| to_invalid_field(path, &track.path(), &without_value(&error.to_string())))
 }
 
@@ -74,7 +82,6 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
             Value::Object(fields) => {
                 let entries = fields
                     .iter()
-                    .filter(|(key, value)| !config_map_references::is_malformed(key, value))
                     .map(|(key, value)| (key.as_str(), Lenient(value)));
                 visitor.visit_map(MapDeserializer::<_, Error>::new(entries))
             }

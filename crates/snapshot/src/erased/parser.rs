@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use belay_objects::LenientText;
 use serde::Deserializer;
 use serde::de::{self, DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 
 use super::error::Error;
 
 type OnToken<'a, 'de> = &'a mut dyn FnMut(Token<'_, 'de>) -> Result<(), Error>;
-type OnValue<'a, 'de> = &'a mut dyn FnMut(Erased<'_, 'de>) -> Result<(), Error>;
+pub(super) type OnValue<'a, 'de> = &'a mut dyn FnMut(Erased<'_, 'de>) -> Result<(), Error>;
 
 /// A value that has not been parsed yet.
 pub(super) struct Erased<'a, 'de>(
@@ -38,6 +39,7 @@ pub(super) enum Hint {
     U64,
     Str,
     String,
+    LenientText,
     Identifier,
     Option,
     Seq,
@@ -77,6 +79,7 @@ pub(super) fn erase<'de, D: Deserializer<'de>>(
             Hint::U64 => parser.deserialize_u64(visitor),
             Hint::Str => parser.deserialize_str(visitor),
             Hint::String => parser.deserialize_string(visitor),
+            Hint::LenientText => parser.deserialize_newtype_struct(LenientText::NAME, visitor),
             Hint::Identifier => parser.deserialize_identifier(visitor),
             Hint::Option => parser.deserialize_option(visitor),
             Hint::Seq => parser.deserialize_seq(visitor),
@@ -129,6 +132,10 @@ impl<'de> Visitor<'de> for TokenVisitor<'_, 'de> {
 
     fn visit_some<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
         erase(parser, &mut |value| (self.0)(Token::Some(value)))
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        parser.deserialize_any(self)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {

@@ -203,6 +203,14 @@ fn malformed_config_map_or_reference_does_not_fail_a_check() {
 }
 
 #[test]
+fn label_can_be_named_like_a_reference_to_a_config_map() {
+    let selector = json!({"spec": {"selector": {"matchLabels": {"configMap": "settings"}}}});
+    let selects_nothing = with(budget("web", "maxUnavailable", 0), &selector);
+    let check = apply(&cluster(), &[deployment("web", 2), selects_nothing], "");
+    assert_ne!(check.finding("web")["reason"], "BudgetAllowsNone");
+}
+
+#[test]
 fn forecast_states_which_sources_it_did_not_read() {
     struct Case {
         dump: Dump,
