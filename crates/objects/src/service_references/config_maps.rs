@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::scanner::scan;
 use super::{Role, ServiceDigest};
-use crate::or_default;
+use crate::{LenientText, or_default};
 
 /// The certificates that admission mounts in every pod, with the token of its ServiceAccount.
 const CA_BUNDLES: [&str; 2] = ["kube-root-ca.crt", "openshift-service-ca.crt"];
@@ -73,7 +73,7 @@ impl Addresses {
 struct FullConfigMap {
     metadata: Name,
     #[serde(default, deserialize_with = "or_default")]
-    data: BTreeMap<String, Option<String>>,
+    data: BTreeMap<String, LenientText>,
 }
 
 #[derive(Deserialize)]
@@ -86,7 +86,7 @@ struct Name {
 impl From<FullConfigMap> for ConfigMapAddresses {
     fn from(FullConfigMap { metadata, data }: FullConfigMap) -> Self {
         let by_key = data.into_iter().map(|(key, value)| {
-            let addresses = Addresses::new(&key, &value.unwrap_or_default());
+            let addresses = Addresses::new(&key, &value.0.unwrap_or_default());
             (key, addresses)
         });
         Self {

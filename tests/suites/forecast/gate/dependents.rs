@@ -203,6 +203,21 @@ fn malformed_config_map_or_reference_does_not_fail_a_check() {
 }
 
 #[test]
+fn value_of_a_wrong_type_does_not_hide_the_other_addresses() {
+    let sloppy = with(settings(), &json!({"data": {"PORT": 5432, "HOSTS": ["a"]}}));
+    let dump = client(database(), "web", &with_env_from("settings")).object(
+        "v1",
+        "ConfigMap",
+        "settings",
+        &sloppy,
+    );
+    assert_eq!(
+        check(&dump, &[], "").finding("db")["dependents"],
+        json!(["Deployment/apps/web"])
+    );
+}
+
+#[test]
 fn label_can_be_named_like_a_reference_to_a_config_map() {
     let selector = json!({"spec": {"selector": {"matchLabels": {"configMap": "settings"}}}});
     let selects_nothing = with(budget("web", "maxUnavailable", 0), &selector);
