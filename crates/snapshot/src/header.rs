@@ -61,7 +61,7 @@ pub struct ForecastHeader {
     /// The Services that pods refer to, by the pods' namespace and controller.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_services: BTreeMap<String, BTreeMap<String, BTreeSet<ServiceRef>>>,
-    /// Whether the input had a ConfigMap that a pod uses, so that `used_services` includes its addresses.
+    /// Whether the input had ConfigMaps that pods use, and `used_services` includes the addresses of all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_config_maps: bool,
 }

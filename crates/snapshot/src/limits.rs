@@ -26,6 +26,10 @@ pub(super) const MAX_STORE_BYTES: usize = 1 << 30;
 /// Maximum number of devices in all ResourceSlices. 5,000 nodes with eight GPUs and dynamic MIG have 1,040,000.
 pub(super) const MAX_DEVICES: usize = 2_000_000;
 
+/// Maximum number of pairs of a client and a Service that ConfigMaps add. A shared list of all Services makes that number
+/// quadratic. With the longest names, a pair takes 153 bytes of a snapshot's header, which is one object.
+pub(super) const MAX_CONFIG_MAP_DEPENDENCIES: usize = 250_000;
+
 /// Maximum size of the headers between two members of a tar archive. Paths and extended attributes take a few KiB.
 pub(super) const MAX_TAR_HEADER_BYTES: u64 = 1 << 20;
 

@@ -1,11 +1,15 @@
 //! Matches the references of pods with the cluster's Services, which can come later in the input. Only a match is stored.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use belay_objects::{ConfigMapAddresses, Meta, PodSpec, RelatedKind, ServiceDigest, ServiceRef};
+use belay_objects::{
+    ConfigMapAddresses, ConfigMapUse, Meta, PodSpec, RelatedKind, ServiceDigest, ServiceRef,
+};
 
-use crate::references::{References, client};
+use crate::limits::MAX_CONFIG_MAP_DEPENDENCIES;
+use crate::references::{ConfigMaps, References, client};
 use crate::related::Related;
+use crate::store::Store;
 
 impl Related {
     /// Returns the Services that a pod or its replicas refer to.
@@ -39,46 +43,111 @@ impl Related {
             return;
         }
 
-        // The first part of a key is the only namespace in which the name resolves.
-        let mut services = HashMap::new();
-        for service @ (namespace, name) in self.store.names(RelatedKind::Service) {
-            services.insert((None, ServiceDigest::qualified(name, namespace)), service);
-            services.insert((Some(namespace), ServiceDigest::local(name)), service);
+        let services = ServiceIndex::new(&self.store);
+        let mut matches: Vec<Match<'_>> = Vec::new();
+        for references in &all {
+            matches.push(Match {
+                namespace: &references.namespace,
+                clients: BTreeSet::from([references.client.as_str()]),
+                services: services.resolve(&references.namespace, &references.digests),
+            });
         }
 
-        for references in &all {
-            let namespace = &references.namespace;
-            let mut digests = references.digests.clone();
-            for usage in &references.config_maps {
-                let key = (namespace.clone(), usage.name.clone());
-                if let Some(config_map) = self.config_maps.addresses.get(&key) {
-                    digests.extend(config_map.services(usage));
-                    self.header.has_config_maps = true;
-                }
-            }
+        let mut shared = match_config_maps(&all, &self.config_maps, &services);
+        if !shared.is_empty() {
+            self.header.has_config_maps = retain_within_limit(&mut shared);
+        }
+        matches.append(&mut shared);
 
-            let keys = digests
-                .into_iter()
-                .flat_map(|digest| [(None, digest), (Some(namespace.as_str()), digest)]);
-            let matched: Vec<_> = keys
-                .filter_map(|key| services.get(&key))
-                .map(|&(namespace, name)| ServiceRef {
-                    namespace: namespace.to_owned(),
-                    name: name.to_owned(),
-                })
-                .collect();
-            if !matched.is_empty() {
-                self.header
-                    .used_services
-                    .entry(namespace.clone())
-                    .or_default()
-                    .entry(references.client.clone())
-                    .or_default()
-                    .extend(matched);
+        for found in matches.iter().filter(|found| found.pairs() > 0) {
+            let used_services = &mut self.header.used_services;
+            let by_client = used_services.entry(found.namespace.to_owned()).or_default();
+            for &client in &found.clients {
+                let used = by_client.entry(client.to_owned()).or_default();
+                used.extend(found.services.iter().cloned());
             }
         }
 
         all.retain(|references| !references.config_maps.is_empty());
         self.config_maps.users = all;
+    }
+}
+
+/// The Services that some clients of one namespace refer to.
+struct Match<'a> {
+    namespace: &'a str,
+    clients: BTreeSet<&'a str>,
+    services: BTreeSet<ServiceRef>,
+}
+
+impl Match<'_> {
+    fn pairs(&self) -> usize {
+        self.clients.len() * self.services.len()
+    }
+}
+
+/// Matches each ConfigMap or key that is used only once, because thousands of clients can share a large one.
+fn match_config_maps<'a>(
+    all: &'a BTreeSet<References>,
+    config_maps: &ConfigMaps,
+    services: &ServiceIndex<'_>,
+) -> Vec<Match<'a>> {
+    let mut users: BTreeMap<(&str, &ConfigMapUse), BTreeSet<&str>> = BTreeMap::new();
+    for references in all {
+        for usage in &references.config_maps {
+            let clients = users.entry((&references.namespace, usage)).or_default();
+            clients.insert(&references.client);
+        }
+    }
+
+    let mut matches = Vec::new();
+    for ((namespace, usage), clients) in users {
+        let key = (namespace.to_owned(), usage.name.clone());
+        if let Some(config_map) = config_maps.addresses.get(&key) {
+            matches.push(Match {
+                namespace,
+                clients,
+                services: services.resolve(namespace, &config_map.services(usage)),
+            });
+        }
+    }
+    matches
+}
+
+/// Removes the largest matches until the rest fit into a snapshot's header. Returns whether all of them fit.
+fn retain_within_limit(matches: &mut Vec<Match<'_>>) -> bool {
+    matches.sort_by_key(Match::pairs);
+    let mut pairs = 0;
+    matches.retain(|found| {
+        pairs += found.pairs();
+        pairs <= MAX_CONFIG_MAP_DEPENDENCIES
+    });
+    pairs <= MAX_CONFIG_MAP_DEPENDENCIES
+}
+
+/// The namespaces and names of the Services. The first part of a key is the only namespace in which the digest resolves.
+struct ServiceIndex<'a>(HashMap<(Option<&'a str>, ServiceDigest), (&'a str, &'a str)>);
+
+impl<'a> ServiceIndex<'a> {
+    fn new(store: &'a Store<RelatedKind>) -> Self {
+        let mut services = HashMap::new();
+        for service @ (namespace, name) in store.names(RelatedKind::Service) {
+            services.insert((None, ServiceDigest::qualified(name, namespace)), service);
+            services.insert((Some(namespace), ServiceDigest::local(name)), service);
+        }
+        Self(services)
+    }
+
+    /// Returns the Services that the digests refer to, for a pod in `namespace`.
+    fn resolve(&self, namespace: &str, digests: &[ServiceDigest]) -> BTreeSet<ServiceRef> {
+        let keys = digests
+            .iter()
+            .flat_map(|&digest| [(None, digest), (Some(namespace), digest)]);
+        keys.filter_map(|key| self.0.get(&key))
+            .map(|&(namespace, name)| ServiceRef {
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+            })
+            .collect()
     }
 }

@@ -93,6 +93,33 @@ fn reader_without_related_kinds_drops_the_objects_and_the_claim() {
 }
 
 #[test]
+fn shared_list_of_all_services_does_not_make_a_snapshot_quadratic() {
+    let count = limits::MAX_CONFIG_MAP_DEPENDENCIES.isqrt() + 1;
+    let names: Vec<String> = (0..count).map(|number| format!("s{number}")).collect();
+    let core = |kind: &str, name: &str, field: &str, value: Value| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": "shop"}, field: value});
+    let mut objects = vec![
+        core(
+            "ConfigMap",
+            "all",
+            "data",
+            json!({"HOSTS": names.join(",")}),
+        ),
+        core("ConfigMap", "one", "data", json!({"HOST": "s0"})),
+    ];
+    let sources = ["all", "one"].map(|name| json!({"configMapRef": {"name": name}}));
+    for name in &names {
+        let spec = json!({"containers": [{"name": "main", "envFrom": sources}]});
+        objects.push(core("Pod", name, "spec", spec));
+        objects.push(core("Service", name, "spec", json!({})));
+    }
+
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+    let header = read_with_related(&list.to_string()).related.header;
+    let pairs = header.used_services["shop"].values().flatten();
+    assert_eq!((pairs.count(), header.has_config_maps), (count, false));
+}
+
+#[test]
 fn newest_copy_of_a_related_object_wins() {
     let copy = |version: &str, replicas: u32| {
         let mut set = object(
