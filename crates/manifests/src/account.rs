@@ -54,6 +54,8 @@ pub(crate) enum Omission {
     NotDeleted,
     /// `--assume-cluster` replaces the object.
     Assumed,
+    /// An unchanged manifest is invalid, and no real cluster provides its objects.
+    InvalidWithoutCluster,
     /// Only `--base` has the object, and the cluster does not.
     Absent,
     /// The unread part of `--base` can hide a deletion.
@@ -71,7 +73,7 @@ impl Omission {
                         | UnreadFile::NoDocuments
                         | UnreadFile::NoWorkloads
                         | UnreadFile::OtherFormat
-                        | UnreadFile::UnchangedInvalid
+                        | UnreadFile::UnchangedInvalid { .. }
                 )
                 | Self::MissingSeparator {
                     is_harmless: true,
@@ -160,8 +162,11 @@ impl Omission {
                     "The separator `---` is missing before line {line}, so kubectl ignores the previous object. Add it."
                 ));
             }
-            Self::File(UnreadFile::UnchangedInvalid) => {
+            Self::File(UnreadFile::UnchangedInvalid { .. }) => {
                 "The manifest is invalid, but the change does not touch it."
+            }
+            Self::InvalidWithoutCluster => {
+                "The manifest is invalid, so the cluster of --assume-cluster lacks its objects. Correct it."
             }
             Self::NotAnObject => {
                 "The document has no kind, so it may be truncated or an error message. Render or remove it."
@@ -213,6 +218,22 @@ impl Omission {
             }),
             None => account.irrelevant += 1,
         }
+    }
+}
+
+/// Lists relevant manifests that are invalid in both revisions. A real cluster has whatever was applied of them.
+pub(crate) fn record_unchanged_invalid(
+    places: Vec<NotChecked>,
+    is_cluster_assumed: bool,
+    account: &mut ManifestAccount,
+) {
+    let why = if is_cluster_assumed {
+        Omission::InvalidWithoutCluster
+    } else {
+        Omission::File(UnreadFile::UnchangedInvalid { is_relevant: true })
+    };
+    for place in places {
+        why.record(place, account);
     }
 }
 

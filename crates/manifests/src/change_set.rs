@@ -39,6 +39,8 @@ pub struct ChangeSet {
     pub(crate) config_maps: Vec<ConfigMapAddresses>,
     /// The input that is not applied.
     pub(crate) account: ManifestAccount,
+    /// The unchanged invalid manifests that are relevant. They fail a check only if the cluster is assumed.
+    pub(crate) unchanged_invalid: Vec<NotChecked>,
     pub(crate) warnings: Vec<Warning>,
     /// The default namespace, unless the user specified it.
     pub(crate) assumed_namespace: Option<String>,
@@ -97,7 +99,11 @@ impl ChangeSet {
             }
         }
         set.manifests = select(manifests, &mut |why, place, _| {
-            why.record(place, &mut set.account);
+            if why == Omission::File(UnreadFile::UnchangedInvalid { is_relevant: true }) {
+                set.unchanged_invalid.push(place);
+            } else {
+                why.record(place, &mut set.account);
+            }
         });
         let has_objects = present.iter().any(|id| !id.kind.is_empty());
         if !has_objects {

@@ -89,10 +89,13 @@ impl ChangeSet {
             cron_jobs,
             config_maps,
             mut account,
+            unchanged_invalid,
             mut warnings,
             assumed_namespace,
             is_cluster_assumed,
         } = self;
+        account::record_unchanged_invalid(unchanged_invalid, is_cluster_assumed, &mut account);
+
         let namespaces = manifests
             .iter()
             .chain(&deleted)

@@ -88,7 +88,7 @@ impl<M: FromManifest> ManifestSource<M> {
                 Ok(why) => why,
                 Err(error) if counterparts.is_some_and(|other| other.is_unchanged(file)) => {
                     self.unchanged_errors.push(error.in_file(&file.name()));
-                    Some(UnreadFile::UnchangedInvalid)
+                    Some(UnreadFile::from_unchanged_invalid(file))
                 }
                 Err(error) => return Err(error.in_file(&file.name())),
             };

@@ -28,7 +28,8 @@ pub(super) fn omit_unchanged(manifests: &mut Manifests, base: &mut Manifests) ->
     }
     for manifest in manifests.items.iter_mut().chain(&mut base.items) {
         if omitted.contains(&identity(manifest)) {
-            manifest.content = Content::Omitted(Omission::File(UnreadFile::UnchangedInvalid));
+            let why = UnreadFile::unchanged_invalid([manifest.id.kind.as_str()]);
+            manifest.content = Content::Omitted(Omission::File(why));
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) fn error(manifest: &Manifest) -> Option<String> {
         id.kind.to_ascii_lowercase().starts_with("poddisr") || id.kind.eq_ignore_ascii_case("pdb");
     let problem = match content {
         _ if *lifetime == Lifetime::Temporary || id.has_placeholder() => None,
-        Content::Omitted(Omission::File(UnreadFile::UnchangedInvalid)) => None,
+        Content::Omitted(Omission::File(UnreadFile::UnchangedInvalid { .. })) => None,
         Content::Uncounted(_) | Content::Omitted(_) if resembles_budget && is_built_in => {
             Some("use kind PodDisruptionBudget and apiVersion policy/v1")
         }

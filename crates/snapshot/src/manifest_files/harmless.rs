@@ -53,7 +53,7 @@ const OTHER_FORMATS: &str =
 /// A larger file is not judged.
 const MAX_BYTES: u64 = 1 << 20;
 
-fn text_of(path: &Path) -> Option<String> {
+pub(super) fn text_of(path: &Path) -> Option<String> {
     path.metadata()
         .ok()
         .filter(|metadata| metadata.is_file() && metadata.len() <= MAX_BYTES)?;
@@ -90,7 +90,7 @@ fn has_only_harmless_kinds(path: &Path, text: &str) -> bool {
 }
 
 /// Returns the values of all `kind` keys.
-fn kinds(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn kinds(text: &str) -> impl Iterator<Item = &str> {
     text.split("kind")
         .skip(1)
         .filter_map(|rest| rest.trim_start_matches(['"', '\'', ' ']).strip_prefix(':'))

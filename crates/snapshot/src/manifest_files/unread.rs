@@ -4,7 +4,10 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use super::harmless::{defines_no_workload, is_harmless_template, is_plain_fleet_bundle};
+use super::harmless::{
+    defines_no_workload, is_harmless_kind, is_harmless_template, is_plain_fleet_bundle, kinds,
+    text_of,
+};
 use crate::error::Cause;
 use crate::source::{Ignore, InputFile, Source, unsupported};
 
@@ -37,7 +40,10 @@ pub enum UnreadFile {
     /// The user specified the file or directory, but none of its documents has a `kind`.
     NoKinds,
     /// It is invalid in the same way in both revisions.
-    UnchangedInvalid,
+    UnchangedInvalid {
+        /// Whether it can have an object that remains in a cluster and affects a drain.
+        is_relevant: bool,
+    },
     /// It is in a directory, and has only comments or an empty list.
     NoDocuments,
     /// Its name is not that of a manifest, but it may contain objects.
@@ -88,6 +94,22 @@ impl UnreadFile {
             Self::MayHaveObjects.unless_harmless(path)
         } else {
             Self::OtherFormat
+        }
+    }
+
+    /// Classifies an invalid object or file that both revisions have, by the kinds of its objects.
+    pub fn unchanged_invalid<'a>(kinds: impl IntoIterator<Item = &'a str>) -> Self {
+        // A forecast assumes that Jobs finish before a drain.
+        let is_relevant = kinds
+            .into_iter()
+            .any(|kind| kind != "Job" && !is_harmless_kind(kind));
+        Self::UnchangedInvalid { is_relevant }
+    }
+
+    pub(super) fn from_unchanged_invalid(file: &InputFile) -> Self {
+        match file.path().and_then(text_of) {
+            Some(text) => Self::unchanged_invalid(kinds(&text)),
+            None => Self::UnchangedInvalid { is_relevant: true },
         }
     }
 

@@ -9,6 +9,9 @@ const CONFIG_MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n
 const CONFLICT: &str =
     "apiVersion: batch/v1\nkind: Job\n<<<<<<< main\nmetadata: {name: a}\n=======\n>>>>>>> other\n";
 
+const TWO_AVAILABLE: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\n\
+    spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}\n";
+
 fn protected() -> Dump {
     guarded("web", &[1, 2], &json!({}))
 }
@@ -288,6 +291,39 @@ fn invalid_manifest_is_an_error_only_if_the_change_touches_it() {
         error.contains("--ignore") && !error.contains("2>&1"),
         "{error}"
     );
+}
+
+#[test]
+fn unchanged_invalid_manifest_hides_no_budget_of_an_assumed_cluster() {
+    struct Case {
+        text: String,
+        code: i32,
+    }
+    let table = [
+        Case {
+            text: [TWO_AVAILABLE, "---\n", CONFLICT].concat(),
+            code: 1,
+        },
+        Case {
+            text: TWO_AVAILABLE.replace("spec: {", "spec: {colour: red, "),
+            code: 1,
+        },
+        Case {
+            text: [CONFIG_MAP, "---\n", CONFLICT].concat(),
+            code: 0,
+        },
+    ];
+    let [three, two] = [3, 2].map(|replicas| deployment("web", replicas).to_string());
+    for Case { text, code } in table {
+        let files = [
+            ("old/web.json", &*three),
+            ("app/web.json", &two),
+            ("old/other.yaml", &text),
+            ("app/other.yaml", &text),
+        ];
+        let check = check_files(&cluster(), &files, "--assume-cluster -f app --base old");
+        assert_eq!(check.code, code, "{text}: {check:?}");
+    }
 }
 
 #[test]
