@@ -184,10 +184,19 @@ impl ChangeSet {
                 why.record(place, &mut self.account);
             }
         });
-        for manifest in manifests
-            .into_iter()
-            .filter(|manifest| !manifest.is_generated)
-        {
+        // kubectl ignored an object that no `---` followed, so the change that adds the separator also adds the object.
+        let separated: HashSet<&ManifestId> = self
+            .manifests
+            .iter()
+            .filter(|manifest| manifest.missing_separator.is_none())
+            .map(|manifest| &manifest.id)
+            .collect();
+        for manifest in manifests {
+            let is_repaired =
+                manifest.missing_separator.is_some() && separated.contains(&manifest.id);
+            if manifest.is_generated || is_repaired {
+                continue;
+            }
             let is_present = present.contains(&manifest.id);
             // Deleting a Namespace with its contents would hide the findings of the manifests that still use it.
             let is_kept = manifest.lifetime == Lifetime::Kept

@@ -253,6 +253,22 @@ fn missing_separator_fails_only_if_kubectl_would_ignore_a_relevant_object() {
 }
 
 #[test]
+fn added_separator_adds_the_object_that_kubectl_ignored() {
+    let web = deployment("web", 2).to_string();
+    let files = [
+        ("old/web.json", &*web),
+        ("app/web.json", &web),
+        ("old/other.yaml", &[TWO_AVAILABLE, CONFIG_MAP].concat()),
+        (
+            "app/other.yaml",
+            &[TWO_AVAILABLE, "---\n", CONFIG_MAP].concat(),
+        ),
+    ];
+    let check = check_files(&cluster(), &files, "--assume-cluster -f app --base old");
+    assert_eq!((check.code, check.counts()), (4, [1, 0, 1, 0]), "{check:?}");
+}
+
+#[test]
 fn ignored_file_is_not_deleted() {
     let web = deployment("web", 2).to_string();
     let budget = budget("web", "maxUnavailable", 1).to_string();
