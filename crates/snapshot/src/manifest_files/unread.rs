@@ -60,6 +60,8 @@ impl UnreadFile {
         match path.file_name()?.to_str()? {
             name if KUSTOMIZATION_FILES.contains(&name) => Some(Self::Kustomization),
             CHART_FILE => Some(Self::Chart),
+            // Agones, for example, has a kind named Fleet.
+            "fleet.yaml" | "fleet.yml" if has_kind(path) => None,
             "fleet.yaml" | "fleet.yml" if is_plain_fleet_bundle(path) => Some(Self::NoWorkloads),
             "helmfile.yaml" | "helmfile.yml" | "fleet.yaml" | "fleet.yml" => Some(Self::Template),
             _ => None,
@@ -169,6 +171,10 @@ fn may_have_objects(path: &Path) -> bool {
         Ok(files) => files.iter().filter_map(InputFile::path).any(has_object),
         Err(error) => !matches!(error.cause, Cause::NoFile),
     }
+}
+
+fn has_kind(path: &Path) -> bool {
+    text_of(path).is_some_and(|text| text.lines().any(|line| line.starts_with("kind:")))
 }
 
 fn starts_object(line: &str) -> bool {

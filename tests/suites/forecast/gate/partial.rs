@@ -144,6 +144,11 @@ fn file_fails_the_check_only_if_its_content_can_change_the_result() {
         },
         Case {
             name: "fleet.yaml",
+            text: "apiVersion: agones.dev/v1\nkind: Fleet\nmetadata: {name: a}\n",
+            passes: true,
+        },
+        Case {
+            name: "fleet.yaml",
             text: "defaultNamespace: apps\nkustomize: {dir: a}\n",
             passes: false,
         },
