@@ -171,7 +171,8 @@ async fn read_manifests(
     } else {
         Purpose::Forecast
     };
-    let sources = |paths: &[PathBuf]| Vec::from_iter(paths.iter().cloned().map(Source::from));
+    let sources =
+        |paths: &[PathBuf]| -> Vec<Source> { paths.iter().cloned().map(Source::from).collect() };
     let mut read = |paths: &[PathBuf], other_revision: &[PathBuf]| {
         if paths.is_empty() {
             return Ok(None);
