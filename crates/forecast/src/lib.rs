@@ -14,6 +14,7 @@ mod clients;
 mod combination;
 mod dependents;
 mod engine;
+mod estimates;
 mod facts;
 mod findings;
 mod fixes;
@@ -39,12 +40,12 @@ pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use changes::handover_notes;
 pub use clients::{client_of_annotations, clients_of_nodes};
 pub use engine::forecast;
+pub use estimates::outage_length;
 pub use facts::{
     ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, Handover, LoadBalancers, OPT_IN,
     PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
 pub use gaps::Gap;
-pub use messages::outage_length;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
     AddressSource, BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast,

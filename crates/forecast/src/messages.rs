@@ -8,6 +8,7 @@ use belay_decide::evictors::format_duration;
 use belay_decide::policy::Mode;
 use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
+use crate::estimates::outage_length;
 use crate::facts::{Termination, Workload, WorkloadKind};
 use crate::inventory::Inventory;
 use crate::report::{FindingReason, ReadyPods, WorkloadId};
@@ -333,16 +334,6 @@ pub(crate) fn failed_eviction_webhook(name: &str) -> String {
     format!(
         "Admission webhook {name} fails closed and has no ready pod when a drain starts, so the evictions fail."
     )
-}
-
-/// Formats an outage, of which `grace_seconds` are a grace period. That is a limit, and most pods exit long before it.
-pub fn outage_length(seconds: u64, grace_seconds: u64) -> String {
-    length(seconds, grace_seconds > seconds / 2)
-}
-
-pub(crate) fn length(seconds: u64, is_limit: bool) -> String {
-    let qualifier = if is_limit { "up to" } else { "about" };
-    format!("{qualifier} {}", format_duration(seconds))
 }
 
 /// A time in which a workload has too few ready pods.

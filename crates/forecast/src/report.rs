@@ -18,7 +18,7 @@ pub use self::impact::{Course, Fold, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
-use crate::messages;
+use crate::estimates;
 
 /// What happens if the nodes are drained or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -114,7 +114,7 @@ impl Forecast {
     /// Describes [`Self::estimated_seconds`], as "about 2 min". If a long grace period decides it, it is only a limit.
     pub fn estimated_length(&self) -> Option<String> {
         let is_limit = self.longest_wait.as_ref().is_some_and(|wait| wait.is_limit);
-        Some(messages::length(self.estimated_seconds?, is_limit))
+        Some(estimates::length(self.estimated_seconds?, is_limit))
     }
 
     /// Returns the findings that are not accepted.
