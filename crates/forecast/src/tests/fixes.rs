@@ -191,7 +191,7 @@ fn no_fix_suggests_what_the_workload_already_has() {
     };
     let unready = |cluster: Cluster| cluster.with(|facts| facts.pods[1].is_ready = false);
 
-    let cases = [
+    let cases = vec![
         Case {
             cluster: Cluster::new(3).with_spec(Deployment, "web", &[1], &apart),
             query: outage(OutageScope::Node),
