@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_simulate::drain::{BudgetIndex, NodeIndex, Obstacle, PodIndex, Rejection, State};
+use belay_simulate::drain::{
+    Admission, BudgetIndex, NodeIndex, Obstacle, PodIndex, Rejection, State,
+};
 
 use crate::facts::Storage;
 use crate::inventory::Inventory;
@@ -346,6 +348,9 @@ impl Findings {
             && !self.awaits_own_nodes.contains_key(&workload);
 
         match reason {
+            _ if inventory.is_standalone && is_recreating_member(inventory, workload) => {
+                Course::Transient
+            }
             FindingReason::BudgetUsedByUnhealthyPods
                 if entry
                     .budget
@@ -477,4 +482,18 @@ impl Findings {
         };
         (message.to_owned(), fix.to_owned())
     }
+}
+
+/// Returns whether a StatefulSet lacks a pod whose creation nothing delays. The pod is missing only for a moment after
+/// the old one is gone, but `belay drain` can start in that moment after a crash.
+fn is_recreating_member(inventory: &Inventory<'_>, workload: usize) -> bool {
+    let members = inventory.members(workload);
+    let lacks_member = inventory.workloads[workload].is_stateful_set()
+        && members.len() < inventory.desired_pods(workload) as usize;
+
+    lacks_member
+        && members.iter().all(|pod| inventory.is_healthy(*pod))
+        && members
+            .first()
+            .is_some_and(|pod| Admission::new(inventory.model).dry_run(*pod).is_none())
 }

@@ -21,6 +21,7 @@ const RARE_SEEDS: &[u64] = &[
     30089, // The run crashes during a repeated wait for load balancers.
     40754, // A kubelet starts and loses power in the same second.
     41213, // A Job arrives while its node is being cordoned.
+    70846, // A run continues before a StatefulSet has recreated its evicted pod.
 ];
 
 /// Something that at least one fixed seed must reach.
