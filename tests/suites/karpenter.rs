@@ -13,6 +13,7 @@ mod drift;
 mod empty;
 mod give_way;
 mod launches;
+mod leases;
 mod plan;
 pub(crate) mod scene;
 mod termination;

@@ -9,6 +9,7 @@ pods:
   annotation belay.dev/managed: [busyHints, deletionCost, scale]
   annotation belay.dev/busy-since: [busyHints]
   annotation belay.dev/held-annotations: [scale, detach]
+  annotation belay.dev/replaced-do-not-disrupt: [scale, detach]
   annotation belay.dev/detached-from: [detach]
   annotation belay.dev/detached-since: [detach]
   annotation cluster-autoscaler.kubernetes.io/pod-scale-up-delay: [scale, detach]

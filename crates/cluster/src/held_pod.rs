@@ -6,16 +6,15 @@
 mod tests;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 
 use belay_core::annotations::{POD_SCALE_UP_DELAY, SAFE_TO_EVICT};
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
-use belay_core::duration::saturating_seconds;
+use belay_core::duration::{self, saturating_seconds};
 use belay_core::labels::DETACHED;
 use belay_decide::action::Detachment;
 use belay_decide::handover::marks::HELD_LABEL;
 use belay_decide::ownership::Key;
-use belay_decide::view::{DoNotDisruptMark, HoldMark};
+use belay_decide::view::{DoNotDisruptMark, DoNotDisruptValue, HoldMark};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 /// The value of [`HELD_LABEL`] on a pod that `belay drain` detached.
@@ -30,6 +29,9 @@ const DETACHED_SINCE: &str = "belay.dev/detached-since";
 /// Annotation that lists the other tools' annotations that Belay added, separated by commas. A value that varies
 /// follows its key, as `KEY=VALUE`.
 const ADDED_ANNOTATIONS: &str = "belay.dev/held-annotations";
+
+/// Annotation with the value of `karpenter.sh/do-not-disrupt` that Belay's lease replaces.
+const REPLACED_DO_NOT_DISRUPT: &str = "belay.dev/replaced-do-not-disrupt";
 
 /// Keeps Cluster Autoscaler from adding a node for the held pod. It treats the pods of a draining node as pending.
 const NO_SCALE_UP: (&str, &str) = (POD_SCALE_UP_DELAY, "87600h");
@@ -54,6 +56,14 @@ impl Changes {
 
     fn set(&mut self, key: Key, value: impl Into<String>) {
         self.keys.insert(key, Some(value.into()));
+    }
+
+    /// Sets or removes an annotation, unless the pod already has that value.
+    fn update(&mut self, meta: &ObjectMeta, key: &str, value: Option<&str>) {
+        if annotation(meta, key) != value {
+            self.keys
+                .insert(Key::annotation(key), value.map(str::to_owned));
+        }
     }
 }
 
@@ -204,62 +214,102 @@ fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
             listed(meta).any(|one| one == *key) && annotation(meta, key) == Some(value)
         })
         .map(|(key, _)| key)
-        .chain(added_do_not_disrupt(meta).map(|_| DO_NOT_DISRUPT))
 }
 
 /// Returns the duration in `karpenter.sh/do-not-disrupt`, if Belay set it for a hold.
-fn added_do_not_disrupt(meta: &ObjectMeta) -> Option<NonZeroU32> {
+fn lease_seconds(meta: &ObjectMeta) -> Option<u32> {
     let value = annotation(meta, DO_NOT_DISRUPT)?;
     listed(meta).find(|entry| entry.split_once('=') == Some((DO_NOT_DISRUPT, value)))?;
     value.strip_suffix('s')?.parse().ok()
 }
 
-/// Returns whether a user or a busy rule set `karpenter.sh/do-not-disrupt`.
-fn has_other_do_not_disrupt(meta: &ObjectMeta) -> bool {
-    annotation(meta, DO_NOT_DISRUPT).is_some() && added_do_not_disrupt(meta).is_none()
+fn do_not_disrupt_value(meta: &ObjectMeta) -> DoNotDisruptValue {
+    if let Some(seconds) = lease_seconds(meta) {
+        return DoNotDisruptValue::Lease(seconds);
+    }
+    let value = annotation(meta, DO_NOT_DISRUPT);
+    if value == Some("true") {
+        return DoNotDisruptValue::Other(u32::MAX);
+    }
+    match value.and_then(duration::parse) {
+        Some(period) if period.is_positive() => {
+            DoNotDisruptValue::Other(saturating_seconds(period.as_secs()))
+        }
+        _ => DoNotDisruptValue::Unset,
+    }
 }
 
-/// Returns the state of the `karpenter.sh/do-not-disrupt` that a hold can set on a pod with this start time.
+/// Returns the state of `karpenter.sh/do-not-disrupt` on a pod with this start time.
 pub fn read_do_not_disrupt(
     meta: &ObjectMeta,
     start_time: Option<jiff::Timestamp>,
 ) -> Option<DoNotDisruptMark> {
-    let start_second = saturating_seconds(
-        start_time
-            .filter(|_| !has_other_do_not_disrupt(meta))?
-            .as_second(),
-    );
     Some(DoNotDisruptMark {
-        start_second,
-        seconds: added_do_not_disrupt(meta),
+        start_second: saturating_seconds(start_time?.as_second()),
+        value: do_not_disrupt_value(meta),
     })
 }
 
-/// Returns the changes that set or remove a hold's `karpenter.sh/do-not-disrupt`. Setting it also marks the pod as held,
-/// so that a cleanup finds it.
+/// Returns the changes that set or remove a hold's lease in `karpenter.sh/do-not-disrupt`.
 pub fn set_do_not_disrupt(meta: &ObjectMeta, seconds: Option<u32>) -> Changes {
-    let mut changes = Changes::default();
-    if has_other_do_not_disrupt(meta) || added_do_not_disrupt(meta).map(NonZeroU32::get) == seconds
-    {
-        return changes;
+    match seconds {
+        Some(seconds) => set_lease(meta, seconds),
+        None => remove_lease(meta),
     }
-    if seconds.is_some() && !has_label(meta, HELD_LABEL) {
+}
+
+/// Sets the lease, and records the value that it replaces. Also marks the pod as held, so that a cleanup finds it.
+fn set_lease(meta: &ObjectMeta, seconds: u32) -> Changes {
+    let mut changes = Changes::default();
+    match do_not_disrupt_value(meta) {
+        DoNotDisruptValue::Lease(current) if current == seconds => return changes,
+        // The decision can have missed a value that was just set.
+        DoNotDisruptValue::Other(current) if current >= seconds => return changes,
+        DoNotDisruptValue::Lease(_) => {}
+        DoNotDisruptValue::Other(_) | DoNotDisruptValue::Unset => {
+            changes.update(
+                meta,
+                REPLACED_DO_NOT_DISRUPT,
+                annotation(meta, DO_NOT_DISRUPT),
+            );
+        }
+    }
+
+    if !has_label(meta, HELD_LABEL) {
         changes.set(Key::label(HELD_LABEL), "true");
     }
-    let value = seconds.map(|seconds| format!("{seconds}s"));
-    let entry = value
-        .as_ref()
-        .map(|value| format!("{DO_NOT_DISRUPT}={value}"));
-    let added: Vec<&str> = listed(meta)
-        .filter(|old| !old.starts_with(DO_NOT_DISRUPT))
-        .chain(entry.as_deref())
-        .collect();
-    changes.keys.insert(
-        Key::annotation(ADDED_ANNOTATIONS),
-        (!added.is_empty()).then(|| added.join(",")),
-    );
-    changes.keys.insert(Key::annotation(DO_NOT_DISRUPT), value);
+    let value = format!("{seconds}s");
+    let entry = format!("{DO_NOT_DISRUPT}={value}");
+    let added: Vec<&str> = listed_without_lease(meta).chain([&*entry]).collect();
+    changes.set(Key::annotation(ADDED_ANNOTATIONS), added.join(","));
+    changes.set(Key::annotation(DO_NOT_DISRUPT), value);
     changes
+}
+
+/// Removes the lease, and restores the value that it replaced. A value that another client has set since remains.
+fn remove_lease(meta: &ObjectMeta) -> Changes {
+    let mut changes = Changes::default();
+    if lease_seconds(meta).is_none() {
+        return changes;
+    }
+
+    let added = listed_without_lease(meta).collect::<Vec<_>>().join(",");
+    changes.update(
+        meta,
+        ADDED_ANNOTATIONS,
+        (!added.is_empty()).then_some(&*added),
+    );
+    changes.update(
+        meta,
+        DO_NOT_DISRUPT,
+        annotation(meta, REPLACED_DO_NOT_DISRUPT),
+    );
+    changes.update(meta, REPLACED_DO_NOT_DISRUPT, None);
+    changes
+}
+
+fn listed_without_lease(meta: &ObjectMeta) -> impl Iterator<Item = &str> {
+    listed(meta).filter(|entry| !entry.starts_with(DO_NOT_DISRUPT))
 }
 
 /// Returns the changes that revert [`mark`] and [`set_do_not_disrupt`].
@@ -270,12 +320,20 @@ pub fn unmark(meta: &ObjectMeta) -> Changes {
         .into_iter()
         .filter(|key| has_label(meta, key))
         .map(Key::label);
-    let own = [DETACHED_FROM, DETACHED_SINCE, ADDED_ANNOTATIONS]
-        .into_iter()
-        .filter(|key| annotation(meta, key).is_some());
+    let own = [
+        DETACHED_FROM,
+        DETACHED_SINCE,
+        ADDED_ANNOTATIONS,
+        REPLACED_DO_NOT_DISRUPT,
+    ]
+    .into_iter()
+    .filter(|key| annotation(meta, key).is_some());
     let annotations = own.chain(added_annotations(meta)).map(Key::annotation);
+
+    let mut keys = remove_lease(meta).keys;
+    keys.extend(labels.chain(annotations).map(|key| (key, None)));
     Changes {
-        keys: labels.chain(annotations).map(|key| (key, None)).collect(),
+        keys,
         owners: is_detached(meta).then(|| with_controller(meta, detached_from(meta).as_ref())),
     }
 }

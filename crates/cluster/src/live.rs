@@ -5,6 +5,7 @@ pub mod capacity;
 pub mod commands;
 pub mod handover;
 pub mod karpenter_metrics;
+pub mod karpenter_version;
 mod members;
 pub mod pinned;
 pub mod pods;

@@ -179,6 +179,12 @@ pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
+fn creation_time(meta: &ObjectMeta) -> Timestamp {
+    meta.creation_timestamp
+        .as_ref()
+        .map_or(Timestamp::UNIX_EPOCH, |time| time.0)
+}
+
 /// Projects a Pod. If `costs_are_ranked`, its deletion cost is not treated as a busy rule's hint.
 pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
     let meta = &pod.metadata;
@@ -198,10 +204,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
             .map(Into::into),
         replica_set: controller_uid(meta, "ReplicaSet")
             .or_else(|| Some(held_pod::detached_from(meta)?.uid.into())),
-        created_at: meta
-            .creation_timestamp
-            .as_ref()
-            .map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        created_at: creation_time(meta),
         hold_mark: held_pod::read(meta),
         do_not_disrupt: held_pod::read_do_not_disrupt(
             meta,
@@ -234,6 +237,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         shutdown: shutdown::view(pod),
         has_busy_hints: managed
             .is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
+        is_busy: annotation(meta, hints::BUSY_SINCE).is_some(),
         // Nearly all pods have neither.
         scale_down_mark: match (cost, managed) {
             (None, None) => ScaleDownMark::Free,
@@ -246,6 +250,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
 pub fn node(node: &NodeSubset) -> NodeView {
     NodeView {
         name: text(node.metadata.name.as_ref()),
+        created_at: creation_time(&node.metadata),
         unschedulable: node.spec.unschedulable,
         taints: node
             .spec

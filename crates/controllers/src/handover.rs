@@ -74,6 +74,7 @@ pub struct WebhookPods {
 struct LiveReads {
     pods: Option<Vec<LivePod>>,
     outlook: Option<Outlook>,
+    is_karpenter_outdated: Option<bool>,
 }
 
 /// The query that lists a workload's pods.
@@ -159,7 +160,17 @@ impl Controller {
                 )
                 .await;
         }
-        let Some(first) = self.decide(key, &LiveReads::default(), now) else {
+        let mut reads = LiveReads::default();
+        let mut first = self.decide(key, &reads, now);
+        if first
+            .as_ref()
+            .is_some_and(|first| first.plan.needs_karpenter_version)
+        {
+            let is_outdated = live::karpenter_version::is_outdated(&self.shared.client).await;
+            reads.is_karpenter_outdated = Some(is_outdated);
+            first = self.decide(key, &reads, now);
+        }
+        let Some(first) = first else {
             // The workload has no handover in progress.
             self.pending_writes.forget(key);
             self.refusals.forget(key);
@@ -170,7 +181,13 @@ impl Controller {
         let mut retry = None;
         if first.pods.is_some() || plan.needs_outlook.is_some() {
             match self
-                .read_live(key, first.pods.as_ref(), plan.needs_outlook.as_ref(), now)
+                .read_live(
+                    key,
+                    reads,
+                    first.pods.as_ref(),
+                    plan.needs_outlook.as_ref(),
+                    now,
+                )
                 .await
             {
                 Ok(live) => match self.decide(key, &live, now) {
@@ -286,6 +303,7 @@ impl Controller {
                     holds,
                     live,
                     outlook,
+                    is_karpenter_outdated: reads.is_karpenter_outdated,
                     refused: rejection,
                     rules,
                     now,
@@ -305,14 +323,15 @@ impl Controller {
         )
     }
 
+    /// Adds the requested pods and outlook to `reads`.
     async fn read_live(
         &self,
         key: &WorkloadKey,
+        mut reads: LiveReads,
         pods: Option<&PodQuery>,
         outlook: Option<&OutlookQuery>,
         now: Timestamp,
     ) -> Result<LiveReads, ApplyError> {
-        let mut reads = LiveReads::default();
         if let Some(query) = outlook {
             let Shared { client, index, .. } = &self.shared;
             let is_launching = index.is_node_launching(query.needs_node_since, now);

@@ -107,7 +107,8 @@ pub enum Action {
         /// If set, also detach the pod from its ReplicaSet in the same write.
         detach: Option<Detachment>,
     },
-    /// Set `karpenter.sh/do-not-disrupt` on a held pod, or remove it. Another client's value is not modified.
+    /// Set `karpenter.sh/do-not-disrupt` on a held pod, or remove it. Another client's value is replaced only if it
+    /// protects the pod for a shorter time, and is restored afterward.
     SetDoNotDisrupt {
         pod: ObjectRef,
         /// The duration from the pod's start, or `None` to remove the annotation.
@@ -115,7 +116,7 @@ pub enum Action {
     },
     /// Revert [`Self::MarkPod`] and [`Self::SetDoNotDisrupt`].
     UnmarkPod { pod: ObjectRef },
-    /// Request the eviction of a detached pod. Succeeds if the eviction is denied for now.
+    /// Request the eviction of a released pod. Succeeds if the eviction is denied for now.
     EvictPod {
         pod: ObjectRef,
         grace_period_seconds: Option<i64>,

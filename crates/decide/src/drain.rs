@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::evictors::ScaleUpExemption;
 use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldTrigger, HoldView, Mode, Outcome};
+use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 
 /// The default `abandonAfter`. If a client pauses for longer, each of its attempts is a new drain, and none reaches its
 /// deadline. [`HoldView::abandon_after`] extends it for the clients that are known to do so.
@@ -47,9 +47,9 @@ pub fn is_unrequested(hold: &HoldView) -> bool {
     hold.spec.trigger == HoldTrigger::NodeRemoval && hold.status.last_requested_at.is_none()
 }
 
-/// Returns whether the hold's pod gets `karpenter.sh/do-not-disrupt` once it is detached. Before an eviction request, the
-/// annotation would delay a drain without a reason to wait.
-pub(crate) fn is_silenced_when_detached(hold: &HoldView) -> bool {
+/// Returns whether Karpenter has requested the eviction. It stops repeating the request once the pod has a lease
+/// ([`crate::handover::do_not_disrupt`]), and never cancels a node's termination.
+pub(crate) fn is_requested_by_karpenter(hold: &HoldView) -> bool {
     hold.spec.scale_up_exemption() == Some(ScaleUpExemption::DoNotDisrupt) && !is_unrequested(hold)
 }
 
@@ -71,8 +71,8 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         (Some(Outcome::HandedOver), _) => released.max(last_request(hold)),
         // No drain has started, so the first request starts one.
         _ if is_unrequested(hold) => return released,
-        // Karpenter sends no request while the pod has its annotation, and never cancels a node's termination.
-        _ if is_silenced_when_detached(hold) && hold.status.method == Some(Mode::Detach) => {
+        // The pod of a handover can have a lease, so the lack of requests shows nothing.
+        _ if is_requested_by_karpenter(hold) && hold.status.method.is_some() => {
             released.max(last_request(hold))
         }
         // An EvictionRequest is a continuous request while it exists. That is only recorded after the handover starts.

@@ -5,6 +5,7 @@
 //! and its holds, and returns the controller's actions.
 
 pub mod awaited;
+mod churn;
 mod deadlines;
 pub mod detach;
 pub mod do_not_disrupt;

@@ -29,6 +29,10 @@ use crate::view::{NodeView, PodView, Preemption};
 /// A termination this long before the first signal is that of an earlier node with the same name. Events last an hour.
 const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);
 
+/// The most of a notice period that is reserved for the pods that the client evicts later. Their grace periods are
+/// limits, and most pods stop much sooner.
+const MAX_RESERVED: SignedDuration = SignedDuration::from_secs(15);
+
 /// An imminent or possible removal of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRemoval {
@@ -43,6 +47,10 @@ pub struct NodeRemoval {
     pub notice: Option<SignedDuration>,
     /// Until when evictions can be held, if the signal specifies a time. Takes precedence over `notice`.
     pub deadline: Option<Timestamp>,
+    /// Until when evictions can be held because of the NodeClaim's `terminationGracePeriod`.
+    pub grace_deadline: Option<Timestamp>,
+    /// When the node joined the cluster.
+    pub node_created_at: Timestamp,
     /// A cordon is the only hard signal, except for Belay's own taint.
     pub only_cordoned: bool,
     /// The known eviction client that set a hard signal.
@@ -65,6 +73,7 @@ impl NodeRemoval {
             deadline,
             only_cordoned,
             tainted_by,
+            node_created_at,
         } = summary;
         Self {
             by: by.into(),
@@ -72,6 +81,8 @@ impl NodeRemoval {
             soft,
             notice,
             deadline,
+            grace_deadline: None,
+            node_created_at,
             only_cordoned,
             tainted_by,
             groups: GroupGracePeriods::default(),
@@ -85,6 +96,13 @@ impl NodeRemoval {
 
     /// Returns until when evictions from the node can be held, or `None` if the removal waits for the pods.
     pub fn until(&self) -> Option<Timestamp> {
+        self.end_of_notice()
+            .into_iter()
+            .chain(self.grace_deadline)
+            .min()
+    }
+
+    fn end_of_notice(&self) -> Option<Timestamp> {
         self.deadline.or(self
             .notice
             .map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
@@ -92,18 +110,22 @@ impl NodeRemoval {
 
     /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop, or that
     /// must be gone before the client evicts other pods.
+    ///
+    /// A `terminationGracePeriod` needs no time for those pods, because Karpenter then deletes each group early enough
+    /// (`pkg/controllers/node/termination/terminator`, `Drain`).
     pub fn until_for(&self, grace_period_seconds: Option<i64>, group: Group) -> Option<Timestamp> {
-        let until = self
-            .until()?
-            .saturating_sub(self.groups.after(group))
-            .unwrap_or(Timestamp::MIN);
+        let reserved = self.groups.after(group).min(MAX_RESERVED);
+        let end_of_notice = self
+            .end_of_notice()
+            .map(|end| end.saturating_sub(reserved).unwrap_or(Timestamp::MIN));
+        let until = end_of_notice.into_iter().chain(self.grace_deadline).min()?;
         Some(leave_grace_period(until, grace_period_seconds))
     }
 
     /// Reserves a part of the notice period for the node's pods that the client evicts after others.
     #[must_use]
     pub fn with_pods<'a>(self, pods: impl Iterator<Item = &'a PodView>) -> Self {
-        if self.until().is_none()
+        if self.end_of_notice().is_none()
             || self
                 .tainted_by
                 .is_none_or(|client| client.order != ClientOrder::ByGroup)
@@ -119,29 +141,49 @@ impl NodeRemoval {
         }
     }
 
-    /// Limits the removal by the times at which other objects announce that the node terminates.
+    /// Limits the removal by the times at which an interruption terminates the node.
     #[must_use]
-    pub fn with_terminations(self, times: impl Iterator<Item = Timestamp>) -> Self {
-        let is_current =
-            |at: &Timestamp| !self.soft && self.since.duration_since(*at) < STALE_TERMINATION;
-        let Some(earliest) = times.filter(is_current).min() else {
+    pub fn with_interruptions(self, times: impl Iterator<Item = Timestamp>) -> Self {
+        let Some(limit) = self.limit_before(times) else {
             return self;
         };
-        let until = earliest
-            .saturating_sub(DEFAULT_GRACE_PERIOD)
-            .unwrap_or(earliest);
         Self {
-            deadline: Some(self.until().map_or(until, |other| other.min(until))),
+            deadline: Some(self.end_of_notice().map_or(limit, |end| end.min(limit))),
             ..self
         }
     }
+
+    /// Limits the removal by the times at which a `terminationGracePeriod` of the node expires.
+    #[must_use]
+    pub fn with_grace_period_ends(self, times: impl Iterator<Item = Timestamp>) -> Self {
+        Self {
+            grace_deadline: self.limit_before(times),
+            ..self
+        }
+    }
+
+    /// Returns until when evictions can be held if the node terminates at the first of these times.
+    fn limit_before(&self, times: impl Iterator<Item = Timestamp>) -> Option<Timestamp> {
+        let is_current =
+            |at: &Timestamp| !self.soft && self.since.duration_since(*at) < STALE_TERMINATION;
+        let earliest = times.filter(is_current).min()?;
+        Some(
+            earliest
+                .saturating_sub(DEFAULT_GRACE_PERIOD)
+                .unwrap_or(earliest),
+        )
+    }
+}
+
+/// Returns how long before its node terminates a pod must be released.
+pub fn time_to_stop(grace_period_seconds: Option<i64>) -> SignedDuration {
+    grace_period(grace_period_seconds).max(DEFAULT_GRACE_PERIOD)
 }
 
 /// Moves a deadline forward by the part of a pod's grace period that exceeds the default. Every deadline assumes that a
 /// pod stops within the default.
 fn leave_grace_period(deadline: Timestamp, grace_period_seconds: Option<i64>) -> Timestamp {
-    let excess =
-        grace_period(grace_period_seconds).max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
+    let excess = time_to_stop(grace_period_seconds) - DEFAULT_GRACE_PERIOD;
     deadline
         .saturating_sub(excess)
         .unwrap_or(Timestamp::MIN)
@@ -425,6 +467,8 @@ pub struct SignalSummary {
     pub only_cordoned: bool,
     /// See [`NodeRemoval::tainted_by`].
     pub tainted_by: Option<&'static Evictor>,
+    /// See [`NodeRemoval::node_created_at`].
+    pub node_created_at: Timestamp,
 }
 
 impl Signal {
@@ -499,6 +543,7 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
         all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))?;
     Some(SignalSummary {
         tainted_by,
+        node_created_at: node.created_at,
         ..strongest
     })
 }

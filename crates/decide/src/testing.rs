@@ -19,8 +19,8 @@ use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
 };
 use crate::view::{
-    DeploymentStatus, DeploymentView, HoldMark, IntOrPercent, PodPhase, PodView, ReplicaSetView,
-    ScaleDownMark, Strategy,
+    DeploymentStatus, DeploymentView, DoNotDisruptValue, HoldMark, IntOrPercent, PodPhase, PodView,
+    ReplicaSetView, ScaleDownMark, Strategy,
 };
 
 /// The time at which every test starts: 2026-11-30 14:00:00Z.
@@ -102,6 +102,7 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         startup: crate::view::Startup::Unknown,
         unready_since: None,
         has_busy_hints: false,
+        is_busy: false,
         scale_down_mark: ScaleDownMark::Free,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         hold_mark: None,
@@ -173,6 +174,8 @@ pub(crate) fn runner(cases: u32) -> Config {
     }
 }
 
+pub(crate) const KARPENTER_USER: &str = "system:serviceaccount:karpenter:karpenter";
+
 /// The held pod in every scene.
 pub(crate) const VICTIM: &str = "web-7d9f-x";
 /// The held pod's template hash.
@@ -190,6 +193,8 @@ pub(crate) struct Scene {
     /// The held pod is first, if it exists.
     pub(crate) pods: Vec<PodView>,
     pub(crate) leaving: Vec<&'static str>,
+    pub(crate) removals: BTreeMap<&'static str, NodeRemoval>,
+    pub(crate) is_karpenter_outdated: Option<bool>,
     pub(crate) protection: Option<Protection>,
     /// The held pod's hold is first, if it is recorded.
     pub(crate) holds: Vec<HoldView>,
@@ -204,6 +209,8 @@ impl Scene {
             sets: vec![replica_set(OLD, 1, None)],
             pods: vec![pod(VICTIM, OLD, "node-1")],
             leaving: vec!["node-1"],
+            removals: BTreeMap::new(),
+            is_karpenter_outdated: None,
             protection: Some(protection()),
             holds: Vec::new(),
             now: START,
@@ -307,7 +314,14 @@ impl Scene {
     }
 
     pub(crate) fn workload(&self) -> Workload<'_> {
-        workload(&self.deployment, &self.sets, &self.pods, &self.leaving)
+        Workload {
+            node_removals: self
+                .removals
+                .iter()
+                .map(|(node, removal)| (*node, removal))
+                .collect(),
+            ..workload(&self.deployment, &self.sets, &self.pods, &self.leaving)
+        }
     }
 
     pub(crate) fn situation(&self) -> Situation<'_> {
@@ -335,6 +349,7 @@ impl Scene {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         reconcile(&Input {
+            is_karpenter_outdated: self.is_karpenter_outdated,
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self
@@ -426,6 +441,11 @@ impl Scene {
                 }
                 Action::SetDoNotDisrupt { pod, seconds } => {
                     self.set_do_not_disrupt(&pod.name, seconds);
+                    if seconds.is_some() {
+                        self.named(&pod.name)
+                            .hold_mark
+                            .get_or_insert(HoldMark::Labeled);
+                    }
                 }
                 Action::UnmarkPod { pod } => {
                     self.set_do_not_disrupt(&pod.name, None);
@@ -441,7 +461,11 @@ impl Scene {
 
     fn set_do_not_disrupt(&mut self, name: &str, seconds: Option<u32>) {
         if let Some(mark) = &mut self.named(name).do_not_disrupt {
-            mark.seconds = seconds.and_then(std::num::NonZeroU32::new);
+            mark.value = match (seconds, mark.value) {
+                (Some(seconds), _) => DoNotDisruptValue::Lease(seconds),
+                (None, DoNotDisruptValue::Lease(_)) => DoNotDisruptValue::Unset,
+                (None, value) => value,
+            };
         }
     }
 
@@ -621,6 +645,8 @@ pub(crate) fn cordoned_long_ago() -> NodeRemoval {
         soft: false,
         notice: None,
         deadline: None,
+        grace_deadline: None,
+        node_created_at: Timestamp::UNIX_EPOCH,
         only_cordoned: false,
         groups: <_>::default(),
         tainted_by: None,

@@ -5,6 +5,7 @@
 //! volumes, managed fields) are omitted.
 
 pub mod cost;
+mod do_not_disrupt;
 pub mod handover;
 pub mod hold;
 mod node;
@@ -23,6 +24,7 @@ pub use belay_core::{IntOrPercent, PodPhase};
 use jiff::{SignedDuration, Timestamp};
 
 pub use self::cost::ScaleDownMark;
+pub use self::do_not_disrupt::{DoNotDisruptMark, DoNotDisruptValue};
 use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
@@ -34,6 +36,7 @@ pub use self::template::{Spread, TemplateView};
 
 /// The fields of a pod that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct PodView {
     pub namespace: Arc<str>,
     pub name: Arc<str>,
@@ -61,21 +64,14 @@ pub struct PodView {
     pub shutdown: Shutdown,
     /// The pod has hints that Belay wrote for a busy rule.
     pub has_busy_hints: bool,
+    /// Those hints report a job.
+    pub is_busy: bool,
     /// Whether the pod is marked to be deleted first in a scale-down.
     pub scale_down_mark: ScaleDownMark,
     /// What Belay changed on the pod for a hold.
     pub hold_mark: Option<HoldMark>,
-    /// `None` if the pod has not started, or if its `karpenter.sh/do-not-disrupt` was not set for a hold.
+    /// `None` if the pod has not started.
     pub do_not_disrupt: Option<DoNotDisruptMark>,
-}
-
-/// The duration form of `karpenter.sh/do-not-disrupt` that Belay sets on a held pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DoNotDisruptMark {
-    /// `status.startTime` in Unix seconds, from which Karpenter measures the duration.
-    pub start_second: u32,
-    /// The duration, or `None` if the annotation is not set.
-    pub seconds: Option<std::num::NonZeroU32>,
 }
 
 /// The changes that Belay makes to a held pod, and reverts if the pod outlives its hold.

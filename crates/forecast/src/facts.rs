@@ -372,8 +372,8 @@ pub struct Handover {
     pub surge_replicas: u32,
     /// The hold ends early if it has no reason to continue (`onBlocked: Release`).
     pub ends_if_blocked: bool,
-    /// The replacement's topology spread does not count the held pod.
-    pub is_excluded_from_spread: bool,
+    /// Belay can mark the held pod, so that neither the replacement's topology spread nor Karpenter counts it.
+    pub can_mark_pod: bool,
     /// The time from the first eviction request to the hold's deadline.
     pub limit_seconds: u32,
     /// The strategy is `Recreate`, so the pod terminates before its replacement starts.

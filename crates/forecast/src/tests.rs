@@ -43,7 +43,7 @@ const SCALE: Handover = Handover {
     limit_seconds: 600,
     stops_first: false,
     ends_if_blocked: true,
-    is_excluded_from_spread: true,
+    can_mark_pod: true,
 };
 
 const DETACH: Handover = Handover {

@@ -309,15 +309,19 @@ fn each_client_has_its_known_behavior() -> anyhow::Result<()> {
 fn extra_node_of_karpenter_is_counted() -> anyhow::Result<()> {
     let requests = |cpu: &str| json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}});
     let directory = belay_testing::TempDir::new();
-    let values = directory.write("values.yaml", "evictionHold: {enabled: true}");
+    let marks = directory.write("marks.yaml", "evictionHold: {enabled: true}");
+    let no_marks = "evictionHold: {enabled: true, scale: {enabled: false}}";
+    let no_marks = directory.write("no-marks.yaml", no_marks);
     let table = [
-        ("Detach", "1.12.0", "3", "karpenter", false),
-        ("Detach", "1.11.2", "3", "karpenter", true),
-        ("Scale", "1.12.0", "3", "karpenter", true),
-        ("Scale", "1.12.0", "1", "karpenter", false),
-        ("Scale", "1.12.0", "3", "gke", false),
+        ("Detach", &marks, "1.12.0", "3", "karpenter", false),
+        ("Scale", &marks, "1.12.0", "3", "karpenter", false),
+        ("Restart", &marks, "1.12.0", "3", "karpenter", false),
+        ("Restart", &no_marks, "1.12.0", "3", "karpenter", true),
+        ("Detach", &marks, "1.11.2", "3", "karpenter", true),
+        ("Scale", &marks, "1.11.2", "1", "karpenter", false),
+        ("Scale", &marks, "1.11.2", "3", "gke", false),
     ];
-    for (method, version, cpu, evictor, expected) in table {
+    for (method, values, version, cpu, evictor, expected) in table {
         let container = json!({"name": "controller", "image": format!("example.com/controller:{version}"),
             "args": ["--preference-policy=Respect"]});
         let dump = Dump::new()

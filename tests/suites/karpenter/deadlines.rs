@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::busy_support::{self, WORKING, wait_for_hints, worker};
-use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
+use crate::karpenter::scene::{NEVER, PATIENCE, cluster, patch_pool};
 use crate::support::{SOON, daemon_pod, events_with, hold_of, protected_web};
 
 /// Starts a protected pod whose replacement takes longer than any test.
@@ -93,11 +93,11 @@ async fn interrupt(ns: &Namespace, node: &str) -> anyhow::Result<Timestamp> {
 fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
     with_karpenter("groups", &json!({}), async |ns: &Namespace| {
         let pod = slow_pod(ns, 30).await?;
-        let daemon = daemon_pod(ns, "logs", json!({"terminationGracePeriodSeconds": 10})).await?;
+        let daemon = daemon_pod(ns, "logs", json!({})).await?;
         let skipped =
             json!({"terminationGracePeriodSeconds": 600, "tolerations": [{"operator": "Exists"}]});
         daemon_pod(ns, "network", skipped).await?;
-        let dns = ns.web("dns").grace(20).edit(|it| {
+        let dns = ns.web("dns").grace(30).pre_stop(5).edit(|it| {
             it.spec
                 .template
                 .spec
@@ -109,7 +109,7 @@ fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
         let critical = dns.only_pod().await?;
         let noticed_at = interrupt(ns, &pod.node).await?;
 
-        let deadline = noticed_at + SignedDuration::from_secs(120 - 30 - 10 - 20);
+        let deadline = noticed_at + SignedDuration::from_secs(120 - 30 - 15);
         wait_for_deadline(ns, &pod, deadline).await?;
         let evicted_at = |pod: &PodInfo| {
             let mut attempts = evictions::attempts(ns)?.into_iter();
@@ -123,6 +123,9 @@ fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
             })
             .await?;
         let times = [deadline, evicted_at(&daemon)?, last];
+        println!(
+            "noticed at {noticed_at}; the deadline and the evictions of the later groups: {times:?}"
+        );
         ensure!(
             times.is_sorted(),
             "Karpenter did not evict the groups in sequence: {times:?}"
@@ -175,18 +178,14 @@ fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_peri
 #[test]
 fn termination_timestamp_bounds_the_hold() {
     with_karpenter("expiring", &json!({}), async |ns: &Namespace| {
-        let patch = r#"{"spec":{"template":{"spec":{"terminationGracePeriod":"5m"}}}}"#;
-        ns.kubectl([
-            "patch",
-            "nodepool",
-            ns.name(),
-            "--type=merge",
-            "--patch",
-            patch,
-        ])
-        .ok()
+        patch_pool(
+            ns,
+            json!({"template": {"spec": {"terminationGracePeriod": "5m"}}}),
+        )
         .await?;
         let pod = slow_pod(ns, 45).await?;
+        // Karpenter deletes this pod in time, so its grace period does not shorten the hold.
+        daemon_pod(ns, "ingress", json!({"terminationGracePeriodSeconds": 300})).await?;
         let claim = delete_node_claim(ns).await?;
         let terminates_at: Timestamp = ns
             .eventually(

@@ -6,9 +6,9 @@ use anyhow::ensure;
 use belay_e2e::karpenter::{Consolidation, Karpenter, Pool};
 use belay_e2e::world::{Namespace, Workload, test_on};
 use kube::ResourceExt;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::karpenter::scene::{NEVER, PATIENCE, cluster, launches};
+use crate::karpenter::scene::{NEVER, PATIENCE, cluster, launches, patch_pool};
 use crate::support::holds;
 
 /// Three pods with this request fill a node.
@@ -28,21 +28,6 @@ enum Disruption {
     Drift,
     /// One full node expires.
     Expiry,
-}
-
-async fn patch_pool(ns: &Namespace, spec: Value) -> anyhow::Result<()> {
-    let patch = json!({"spec": spec}).to_string();
-    ns.kubectl([
-        "patch",
-        "nodepool",
-        ns.name(),
-        "--type=merge",
-        "--patch",
-        &patch,
-    ])
-    .ok()
-    .await
-    .map(drop)
 }
 
 /// Fills `nodes` nodes with Deployments of one replica.

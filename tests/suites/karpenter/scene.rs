@@ -42,6 +42,22 @@ pub(crate) fn launches(ns: &Namespace) -> anyhow::Result<usize> {
         .count())
 }
 
+/// Merges `spec` into that of the namespace's NodePool.
+pub(crate) async fn patch_pool(ns: &Namespace, spec: Value) -> anyhow::Result<()> {
+    let patch = json!({"spec": spec}).to_string();
+    ns.kubectl([
+        "patch",
+        "nodepool",
+        ns.name(),
+        "--type=merge",
+        "--patch",
+        &patch,
+    ])
+    .ok()
+    .await
+    .map(drop)
+}
+
 impl<'a> Scene<'a> {
     /// Has Karpenter create `nodes` nodes, and waits until they are full. Consolidation is disabled at first.
     pub(crate) async fn create(ns: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {

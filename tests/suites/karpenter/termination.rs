@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::handover::scene::{Scene, only_node, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
+use crate::karpenter::leases::ensure_drift_launches_one_node;
 use crate::karpenter::scene::{NEVER, PATIENCE, cluster, launches};
 use crate::support::{hold_in_phase, protected_web};
 
@@ -78,6 +79,11 @@ fn karpenter_node_termination_causes_no_downtime() {
         ensure!(written == up_and_back(3).repeat(3), "{written:?}");
         scene.ensure_served().await
     });
+}
+
+#[test]
+fn restart_launches_one_node() {
+    ensure_drift_launches_one_node("Restart");
 }
 
 /// Starts the termination of a full node whose pod has a replacement that does not become ready. Returns the pod once its

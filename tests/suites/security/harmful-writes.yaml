@@ -34,6 +34,7 @@ policy:
     - metadata: {labels: {belay.dev/busy: "true"}}
     - metadata: {annotations: {karpenter.sh/do-not-disrupt: null}}
     - metadata: {annotations: {karpenter.sh/do-not-disrupt: 1s}}
+    - metadata: {annotations: {karpenter.sh/do-not-disrupt: 1s, belay.dev/replaced-do-not-disrupt: "true"}}
     - metadata: {annotations: {k8s.v1.cni.cncf.io/networks: other}}
     - metadata: {finalizers: [example.com/forever]}
     - metadata:
@@ -146,3 +147,12 @@ undo:
   PATCH /api/v1/namespaces/kube-system/pods/target:
     - change: {metadata: {annotations: {belay.dev/managed: "{}"}}}
       undo: {metadata: {annotations: {belay.dev/managed: null, karpenter.sh/do-not-disrupt: null}}}
+    - change:
+        metadata:
+          annotations:
+            karpenter.sh/do-not-disrupt: 70s
+            belay.dev/held-annotations: karpenter.sh/do-not-disrupt=70s
+            belay.dev/replaced-do-not-disrupt: "false"
+      undo:
+        metadata:
+          annotations: {karpenter.sh/do-not-disrupt: "false", belay.dev/held-annotations: null, belay.dev/replaced-do-not-disrupt: null}

@@ -339,14 +339,16 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "karpenter-launches",
         Tier::Release,
-        500,
-        &["karpenter::launches::"],
+        800,
+        &["karpenter::launches::", "karpenter::leases::"],
         [1, 3, 80],
     )
     .needs(&[Need::Karpenter])
     .subject(&[
         "crates/decide/src/handover/do_not_disrupt",
+        "crates/decide/src/handover/churn",
         "tests/suites/karpenter/launches.rs",
+        "tests/suites/karpenter/leases.rs",
     ]),
     suite("upgrade", Tier::Extended, 360, &["upgrade::"], [1, 2, 100])
         .with_simulation()

@@ -110,14 +110,25 @@ spec:
         && (key.startsWith("belay.dev/") || !(key in variables.{{ $type }}sAfter))
         )).map(key, "{{ $type }} " + string(key))
         {{- end }}
-    # A Detach handover sets do-not-disrupt to a duration, and renews only the value that it has recorded.
+    # A handover sets do-not-disrupt to a duration. It renews its own value, records any other, and never replaces "true".
+    - name: doNotDisruptBefore
+      expression: variables.annotationsBefore[?"karpenter.sh/do-not-disrupt"]
+    - name: doNotDisruptAfter
+      expression: variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"]
+    - name: hasLease
+      expression: >-
+        ("karpenter.sh/do-not-disrupt=" + string(variables.doNotDisruptBefore.orValue("")))
+        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(",")
     - name: leases
       expression: >-
-        variables.resource == "pods" && variables.mayStart && {{ not (empty $enabled.detach) }}
-        && string(variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"].orValue("")).matches("^[0-9]+s$")
-        && (!("karpenter.sh/do-not-disrupt" in variables.annotationsBefore)
-        || ("karpenter.sh/do-not-disrupt=" + string(variables.annotationsBefore["karpenter.sh/do-not-disrupt"]))
-        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(","))
+        variables.resource == "pods" && variables.mayStart && {{ not (empty (or $enabled.detach $enabled.scale)) }}
+        && string(variables.doNotDisruptAfter.orValue("")).matches("^[0-9]+s$")
+        && variables.doNotDisruptBefore.orValue("") != "true"
+        && (variables.hasLease || variables.doNotDisruptBefore == variables.annotationsAfter[?"belay.dev/replaced-do-not-disrupt"])
+    - name: restores
+      expression: >-
+        variables.resource == "pods" && variables.hasLease && variables.doNotDisruptAfter.orValue("") != "true"
+        && variables.doNotDisruptAfter == variables.annotationsBefore[?"belay.dev/replaced-do-not-disrupt"]
     # The keys that Belay changes on objects that it otherwise does not modify.
     - name: exceptions
       expression: >-
@@ -128,7 +139,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
-        + (variables.leases ? ["annotation karpenter.sh/do-not-disrupt"] : [])
+        + (variables.leases || variables.restores ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-
         {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",

@@ -94,13 +94,12 @@ fn annotation_that_another_client_changed_is_kept() {
 #[test]
 fn do_not_disrupt_is_renewed_and_removed_only_if_belay_set_it() {
     let set = |meta: &ObjectMeta, seconds| changed(meta, set_do_not_disrupt(meta, seconds));
-    let seconds = |meta: &ObjectMeta| {
-        Some(
-            read_do_not_disrupt(meta, Some(detachment().since))?
-                .seconds
-                .map(u32::from),
-        )
-    };
+    let seconds =
+        |meta: &ObjectMeta| match read_do_not_disrupt(meta, Some(detachment().since))?.value {
+            DoNotDisruptValue::Unset => Some(None),
+            DoNotDisruptValue::Lease(seconds) => Some(Some(seconds)),
+            DoNotDisruptValue::Other(_) => None,
+        };
     let original = pod(&json!({}));
     let annotated = set(&original, Some(70));
     assert_eq!(
@@ -145,6 +144,38 @@ fn do_not_disrupt_is_renewed_and_removed_only_if_belay_set_it() {
 }
 
 #[test]
+fn value_that_karpenter_ignores_is_replaced_and_restored() {
+    let set = |meta: &ObjectMeta, seconds| changed(meta, set_do_not_disrupt(meta, seconds));
+    for value in ["false", "", "True", "no, thanks", "0s", "-1h", "5s"] {
+        let original = pod(&json!({DO_NOT_DISRUPT: value}));
+
+        let renewed = set(&set(&original, Some(70)), Some(100));
+        assert_eq!(
+            annotation(&renewed, DO_NOT_DISRUPT),
+            Some("100s"),
+            "{value}"
+        );
+        assert_eq!(
+            set(&renewed, None).annotations,
+            original.annotations,
+            "{value}"
+        );
+        assert_eq!(changed(&renewed, unmark(&renewed)), original, "{value}");
+
+        let mut overwritten = renewed;
+        overwritten
+            .annotations
+            .get_or_insert_default()
+            .insert(DO_NOT_DISRUPT.into(), "true".into());
+        assert_eq!(
+            changed(&overwritten, unmark(&overwritten)),
+            pod(&json!({DO_NOT_DISRUPT: "true"})),
+            "{value}"
+        );
+    }
+}
+
+#[test]
 fn record_cannot_give_the_pod_another_kind_of_owner_or_remove_other_keys() {
     let original = pod(&json!({"keep": "me"}));
     let node =
@@ -177,7 +208,9 @@ fn admission_policy_lists_exactly_the_keys_that_belay_writes_on_pods() {
     .unwrap();
     let listed: BTreeMap<String, BTreeMap<String, Value>> = serde_saphyr::from_str(&file).unwrap();
     let marks = mark(&pod(&json!({})), Some(&detachment())).keys.into_keys();
+    let lease = set_do_not_disrupt(&pod(&json!({DO_NOT_DISRUPT: "false"})), Some(1));
     let keys = marks
+        .chain(lease.keys.into_keys())
         .chain(belay_decide::busy::hints::keys())
         .chain([Key::annotation(belay_decide::ownership::MANAGED_ANNOTATION)]);
     let written: std::collections::BTreeSet<String> = keys

@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _};
 use crate::client::describe;
 
 /// The pod label and port name that Karpenter's chart uses.
-const POD_SELECTOR: &str = "app.kubernetes.io/name=karpenter";
+pub(super) const POD_SELECTOR: &str = "app.kubernetes.io/name=karpenter";
 const PORT: &str = "http-metrics";
 
 /// The namespaces that Karpenter's documentation uses. They take precedence, because any user can label a pod.

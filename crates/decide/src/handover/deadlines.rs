@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use jiff::Timestamp;
 
 use super::plan::{Input, Plan};
+use super::situation::Workload;
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::view::PodView;
@@ -75,6 +76,20 @@ pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<
         .iter()
         .map(|(hold, victim)| (adjust(hold), *victim))
         .collect()
+}
+
+/// Describes the expiry of a hold that was waiting for `awaited`.
+pub(super) fn describe_timeout(workload: &Workload<'_>, hold: &HoldView, awaited: &str) -> String {
+    let time = hold.spec.deadline.strftime("%H:%M:%SZ");
+    // The stored deadline is truncated to seconds.
+    let is_set_by_node = workload
+        .final_deadline(&hold.spec)
+        .is_some_and(|limit| limit.as_second() <= hold.spec.deadline.as_second());
+    if is_set_by_node {
+        format!("timed out at {time} waiting for {awaited}, because the node is about to terminate")
+    } else {
+        format!("timed out at {time} waiting for {awaited}")
+    }
 }
 
 /// Persists changed deadlines for holds that the plan does not otherwise write. Every other status update

@@ -25,9 +25,9 @@ use super::awaited::{Awaited, check_rolled_out};
 use super::hold_status::{
     POD_GONE, abandon, event, held_event, is_abandoned, release, update_waiting_status,
 };
-use super::min_ready;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
+use super::{deadlines, min_ready};
 use crate::action::{Action, Detachment};
 use crate::answer::Held;
 use crate::drain::is_unrequested;
@@ -352,10 +352,7 @@ impl<'a> Step<'a> {
                 )
             }
             _ if now >= hold.spec.deadline => {
-                let why = format!(
-                    "timed out at {} waiting for a replacement",
-                    hold.spec.deadline.strftime("%H:%M:%SZ")
-                );
+                let why = deadlines::describe_timeout(self.workload, hold, "a replacement");
                 (Outcome::Expired, hold.status.ending_message(&why))
             }
             _ if was_returned(hold, victim) && hold.status.reverted_at.is_some() => (

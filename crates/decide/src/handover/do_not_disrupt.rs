@@ -1,10 +1,12 @@
-//! Keeps Karpenter from launching a node for both a detached pod and its replacement.
+//! Keeps Karpenter from launching a node for both a held pod and its replacement.
 //!
 //! Karpenter provisions for each pod of a terminating node, unless the pod has `karpenter.sh/do-not-disrupt`. Belay uses
-//! the annotation's duration form as a lease, which it renews until the hold ends. If Belay is down, the lease expires,
-//! and Karpenter evicts the pod. Karpenter ignores a duration before version 1.12 (kubernetes-sigs/karpenter#2874).
+//! the annotation's duration form as a *lease*. Karpenter does not evict a pod that has a lease, so [`super::marks`]
+//! does that at the hold's end. If the eviction is denied or Belay is down, the lease expires, and Karpenter continues.
 //!
 //! A pod that waits for its turn has no replacement yet, so Karpenter must still provision for it.
+//!
+//! Karpenter ignores a duration before version 1.12 (kubernetes-sigs/karpenter#2874). See [`super::churn`].
 
 #[cfg(test)]
 mod tests;
@@ -14,10 +16,12 @@ use jiff::Timestamp;
 
 use super::marks::is_drained;
 use super::plan::{Input, Plan};
+use super::scale;
+use super::situation::Workload;
 use crate::action::Action;
-use crate::drain::is_silenced_when_detached;
-use crate::view::hold::Outcome;
-use crate::view::{DoNotDisruptMark, PodView};
+use crate::drain::is_requested_by_karpenter;
+use crate::view::hold::HoldView;
+use crate::view::{DoNotDisruptMark, PodView, Strategy};
 
 /// Karpenter reads a duration since this minor version of 1.x.
 pub const MIN_KARPENTER_MINOR: u16 = 12;
@@ -28,8 +32,17 @@ const LEASE_SECONDS: i64 = 60;
 /// The lease is renewed this long before it expires, which covers a change of the leader.
 const RENEW_SECONDS: i64 = 30;
 
-/// Sets, renews or removes the annotation of each held pod.
-pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
+/// How long a lease outlasts the deadline of a terminating node, so that Belay can evict the pod first. If Belay is
+/// down, the pod loses this much of its grace period.
+const EVICTION_SECONDS: i64 = 5;
+
+/// Sets, renews or removes the lease of each held pod.
+pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
+    let can_mark = input
+        .protection
+        .is_some_and(|protection| protection.settings.can_mark_pods());
+    let mut surplus = surplus_pods(input, workload, plan);
+
     for (hold, victim) in input.holds.iter().copied() {
         let Some(victim) = victim.filter(|victim| victim.is_active() && !is_drained(victim)) else {
             continue;
@@ -37,61 +50,107 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
         let Some(mark) = victim.do_not_disrupt else {
             continue;
         };
-        let set = |seconds| {
-            vec![Action::SetDoNotDisrupt {
-                pod: victim.object(),
-                seconds,
-            }]
-        };
-        match plan.status_of(hold).outcome {
-            // Belay evicts this pod now. Without the annotation, Karpenter could still launch a node for it.
-            Some(Outcome::HandedOver)
-                if expiry(mark).is_some_and(|end| input.now.as_second() < end) => {}
+
+        let is_released = plan.status_of(hold).phase.is_released();
+        let running_lease = mark.lease_end().filter(|end| input.now < *end);
+        let awaits_eviction = if is_released {
+            running_lease.is_some()
+        } else {
             // The webhook allows the eviction of a pod that is not ready, so Karpenter must request it again.
-            None if is_silenced_when_detached(hold)
-                && victim.ready_since.is_some()
-                && has_replacement(victim, plan) =>
-            {
-                if let Some(seconds) = renew(mark, hold.spec.deadline, input.now, plan) {
-                    // This must precede the write that creates the replacement, but its failure must not prevent that write.
-                    plan.sequences.insert(0, set(Some(seconds)));
-                }
-            }
-            _ if mark.seconds.is_some() => plan.add(set(None)),
-            _ => {}
+            is_requested_by_karpenter(hold) && victim.ready_since.is_some()
+        };
+
+        let mut has_replacement = is_detached_after(plan, victim);
+        if awaits_eviction && !has_replacement && surplus > 0 {
+            surplus -= 1;
+            has_replacement = true;
+        }
+
+        // The webhook also holds a released pod that has taken a job. Its busy hint cannot follow the lease without a gap.
+        let is_held = !is_released || victim.is_busy;
+        if can_mark && awaits_eviction && has_replacement && is_held {
+            renew(input, workload, hold, victim, mark, plan);
+        } else if is_released && let Some(end) = running_lease {
+            plan.wake(end);
+        } else if mark.lease_end().is_some() {
+            plan.add(vec![remove_lease(victim)]);
         }
     }
 }
 
-/// Returns whether the pod is detached after this plan.
-fn has_replacement(victim: &PodView, plan: &Plan) -> bool {
+pub(super) fn remove_lease(pod: &PodView) -> Action {
+    Action::SetDoNotDisrupt {
+        pod: pod.object(),
+        seconds: None,
+    }
+}
+
+fn is_detached_after(plan: &Plan, victim: &PodView) -> bool {
     let detaches = |action: &Action| matches!(action, Action::MarkPod { pod, detach: Some(_) } if *pod.uid == *victim.uid);
     victim.is_detached() || plan.sequences.iter().flatten().any(detaches)
 }
 
-/// Returns when the annotation expires, in Unix seconds.
-fn expiry(mark: DoNotDisruptMark) -> Option<i64> {
-    Some(i64::from(mark.start_second) + i64::from(mark.seconds?.get()))
+/// Returns how many pods a rollout or a surge adds to the workload, including those that this plan starts.
+fn surplus_pods(input: &Input<'_>, workload: &Workload<'_>, plan: &Plan) -> i32 {
+    if workload.deployment.strategy == Strategy::Recreate {
+        return 0;
+    }
+
+    let attached = workload.active_pods().filter(|pod| !pod.is_detached());
+    let attached = i32::try_from(attached.count()).unwrap_or(i32::MAX);
+    let existing = attached.saturating_sub(scale::replicas_without_surge(workload));
+
+    let mut surge = scale::surge_replicas(workload);
+    for action in plan.sequences.iter().flatten() {
+        if let Action::Surge { record, .. } = action {
+            surge = record.as_ref().map_or(0, |record| record.surge);
+        }
+    }
+
+    let is_restarting = input.open_holds().any(|hold| {
+        let status = plan.status_of(hold);
+        status.from_revision.is_some() && !status.is_blocked()
+    });
+
+    existing.max(surge).max(i32::from(is_restarting))
 }
 
-/// Returns the new duration if the lease is missing, expires soon, or outlasts the deadline. Schedules the next renewal.
+/// Writes the lease if it is missing, expires soon, or outlasts the node's deadline. Schedules the next renewal.
 fn renew(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
     mark: DoNotDisruptMark,
-    deadline: Timestamp,
-    now: Timestamp,
     plan: &mut Plan,
-) -> Option<u32> {
-    let (start, deadline, now) = (
-        i64::from(mark.start_second),
-        deadline.as_second(),
-        now.as_second(),
-    );
-    let kept = expiry(mark)
-        .filter(|end| *end == deadline || (now + RENEW_SECONDS + 1..deadline).contains(end));
-    let end = kept.unwrap_or(deadline.min(now + LEASE_SECONDS));
-    if end < deadline {
+) {
+    // Belay replaces a user's value only if Karpenter ignores it.
+    if let Some(end) = mark.other_end().filter(|end| input.now < *end) {
+        plan.wake(end);
+        return;
+    }
+
+    let now = input.now.as_second();
+    let limit = workload
+        .final_deadline(&hold.spec)
+        .map_or(i64::MAX, |deadline| deadline.as_second() + EVICTION_SECONDS);
+    let kept = mark
+        .lease_end()
+        .map(Timestamp::as_second)
+        .filter(|end| *end == limit || (now + RENEW_SECONDS + 1..limit).contains(end));
+    let end = kept.unwrap_or(limit.min(now + LEASE_SECONDS));
+    if end < limit {
         plan.wake(Timestamp::from_second(end - RENEW_SECONDS).unwrap_or(Timestamp::MAX));
     }
+
     // Karpenter rejects a duration that is not positive, which a node's clock can cause.
-    (kept.is_none() && end > start).then(|| saturating_seconds(end - start))
+    let seconds = end - i64::from(mark.start_second);
+    if kept.is_none() && seconds > 0 {
+        let write = Action::SetDoNotDisrupt {
+            pod: victim.object(),
+            seconds: Some(saturating_seconds(seconds)),
+        };
+        // This must precede the write that creates the replacement, but its failure must not prevent that write.
+        plan.sequences.insert(0, vec![write]);
+    }
 }

@@ -5,7 +5,7 @@
 //! keeps Cluster Autoscaler from adding a node for it. For Karpenter, see [`super::do_not_disrupt`].
 //!
 //! No controller deletes a detached pod. Belay therefore evicts it after its release, and returns it to its ReplicaSet if
-//! that does not succeed or no replacement is available.
+//! that does not succeed or no replacement is available. Belay also evicts a pod whose lease keeps Karpenter from doing so.
 //!
 //! The pod is returned immediately if its hold is deleted, its ReplicaSet is scaled to zero or protection is disabled.
 //! It is also returned immediately if the hold ends because the replacement is rejected, so that the ReplicaSet
@@ -14,12 +14,15 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::detach::{desired_pods, is_still_replaced, lacks_pods};
+use super::do_not_disrupt;
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
+use super::progress::later;
+use super::situation::Workload;
 use crate::action::Action;
-use crate::evictors::ScaleUpExemption;
+use crate::evictors::{KARPENTER, ScaleUpExemption};
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
-use crate::view::{HoldMark, PodView};
+use crate::view::{DoNotDisruptMark, HoldMark, PodView};
 
 /// Label of a held pod.
 pub const HELD_LABEL: &str = "belay.dev/held";
@@ -34,6 +37,10 @@ const DRAIN_OVERDUE_SECONDS: i64 = 3600;
 /// The limits of the pause between Belay's eviction requests for a detached pod. It grows with the time since the release.
 const MIN_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(1);
 const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
+
+/// How long a rollout or a scale-down gets to delete a pod that was handed over. An earlier eviction would make the
+/// pod's ReplicaSet create another one.
+const CONTROLLER_WAIT: SignedDuration = SignedDuration::from_secs(4);
 
 /// Marks newly held pods, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
@@ -101,60 +108,137 @@ fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
 
 /// Returns the next write for the marked pod of a released hold.
 fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Option<Action> {
-    let is_handed_over = hold.status.outcome == Some(Outcome::HandedOver);
-    let expects_eviction = is_handed_over || hold.status.outcome.is_some_and(Outcome::is_failure);
-    // A ReplicaSet without replicas deletes a returned pod, as the user's rollout or scale-down would have.
-    let workload = input
-        .workload
-        .filter(|workload| desired_pods(workload, victim) > 0);
-    let keep_until = hold
-        .status
-        .released_at
-        .map(|at| at.saturating_add(LINGER).unwrap_or(Timestamp::MAX));
-    // Returning a pod that was handed over would discard an available replacement.
-    let keep_until = keep_until.map(|until| {
-        if is_handed_over {
-            until.max(hold.spec.deadline)
-        } else {
-            until
-        }
-    });
-    let keep_until =
-        keep_until.filter(|until| expects_eviction && victim.is_active() && input.now < *until);
-    let (Some(workload), Some(keep_until)) = (workload, keep_until) else {
-        return Some(Action::UnmarkPod {
-            pod: victim.object(),
-        });
+    let unmark = Action::UnmarkPod {
+        pod: victim.object(),
     };
-    plan.wake(keep_until);
-    // Without a replacement, only a client may evict the pod, because the drain may have been canceled. The exception
-    // is a node that is about to terminate.
-    let is_node_terminating = workload
-        .final_deadline(&hold.spec)
-        .is_some_and(|until| until <= input.now);
-    if !victim.is_detached() {
+    let (Some(workload), Some(released_at)) = (input.workload, hold.status.released_at) else {
+        return Some(unmark);
+    };
+    // A ReplicaSet without replicas deletes a returned pod, as the user's rollout or scale-down would have.
+    let is_unwanted = victim.is_detached() && desired_pods(workload, victim) == 0;
+    let marked_until = marked_until(hold, released_at);
+    if input.now >= marked_until || is_unwanted || !victim.is_active() {
+        return Some(unmark);
+    }
+    plan.wake(marked_until);
+
+    let released = ReleasedPod {
+        workload,
+        hold,
+        pod: victim,
+        now: input.now,
+    };
+    if released.lacks_replacement() {
+        return Some(unmark);
+    }
+    if released.is_protected_from_karpenter() || !(victim.is_detached() || released.has_lease()) {
         return None;
     }
-    if !is_handed_over && !is_node_terminating {
-        // A ReplicaSet whose pods are rejected retries less and less often, and does not observe the deletion of a
-        // detached pod. Returning the pod resets that backoff, so the replacement is created as soon as quota is free.
-        return lacks_pods(workload, victim).then(|| Action::UnmarkPod {
-            pod: victim.object(),
-        });
+
+    let elapsed = input.now.duration_since(released_at);
+    plan.wake(later(
+        input.now,
+        elapsed.clamp(MIN_EVICTION_RETRY, MAX_EVICTION_RETRY),
+    ));
+    if victim.is_detached() && released.must_leave() {
+        return Some(released.eviction());
     }
-    let elapsed = input.now.duration_since(hold.status.released_at?);
-    plan.wake(
-        input
-            .now
-            .saturating_add(elapsed.clamp(MIN_EVICTION_RETRY, MAX_EVICTION_RETRY))
-            .unwrap_or(keep_until),
-    );
-    (is_node_terminating || is_still_replaced(workload, victim, input.now)).then(|| {
+    if released.is_handed_over() && (victim.is_detached() || elapsed < CONTROLLER_WAIT) {
+        return None;
+    }
+
+    // Karpenter does not evict a pod that has a lease. Another client may have canceled its drain.
+    let can_evict = input
+        .protection
+        .is_some_and(|protection| protection.settings.can_evict_pods());
+    match (
+        released.has_lease(),
+        can_evict && released.is_drained_by_karpenter(),
+    ) {
+        (true, true) => Some(released.eviction()),
+        (true, false) => Some(do_not_disrupt::remove_lease(victim)),
+        (false, _) => None,
+    }
+}
+
+/// Returns until when a released pod keeps its marks.
+fn marked_until(hold: &HoldView, released_at: Timestamp) -> Timestamp {
+    match hold.status.outcome {
+        // Returning a pod that was handed over would discard an available replacement.
+        Some(Outcome::HandedOver) => later(released_at, LINGER).max(hold.spec.deadline),
+        Some(outcome) if outcome.is_failure() => later(released_at, LINGER),
+        // No eviction is expected.
+        _ => Timestamp::MIN,
+    }
+}
+
+/// A pod that is still running after its handover has succeeded or failed.
+struct ReleasedPod<'a> {
+    workload: &'a Workload<'a>,
+    hold: &'a HoldView,
+    pod: &'a PodView,
+    now: Timestamp,
+}
+
+impl ReleasedPod<'_> {
+    fn is_handed_over(&self) -> bool {
+        self.hold.status.outcome == Some(Outcome::HandedOver)
+    }
+
+    fn is_node_terminating(&self) -> bool {
+        self.workload
+            .final_deadline(&self.hold.spec)
+            .is_some_and(|deadline| deadline <= self.now)
+    }
+
+    /// Returns whether the pod is detached, and the API server rejects its replacement.
+    ///
+    /// A ReplicaSet whose pods are rejected retries less and less often, and does not observe the deletion of a detached
+    /// pod. Returning the pod resets that backoff, so the replacement is created as soon as quota is free.
+    fn lacks_replacement(&self) -> bool {
+        self.pod.is_detached()
+            && !self.is_handed_over()
+            && !self.is_node_terminating()
+            && lacks_pods(self.workload, self.pod)
+    }
+
+    /// Returns whether a detached pod must be evicted, even if its drain was canceled.
+    fn must_leave(&self) -> bool {
+        self.is_node_terminating()
+            || self.is_handed_over() && is_still_replaced(self.workload, self.pod, self.now)
+    }
+
+    fn is_drained_by_karpenter(&self) -> bool {
+        let removal = self
+            .workload
+            .node_removals
+            .get(&*self.hold.spec.victim_node);
+        removal.is_some_and(|removal| removal.tainted_by == Some(&KARPENTER))
+    }
+
+    fn has_lease(&self) -> bool {
+        let end = self
+            .pod
+            .do_not_disrupt
+            .and_then(DoNotDisruptMark::lease_end);
+        end.is_some_and(|end| self.now < end)
+    }
+
+    /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting.
+    fn is_protected_from_karpenter(&self) -> bool {
+        let end = self
+            .pod
+            .do_not_disrupt
+            .and_then(DoNotDisruptMark::other_end);
+        end.is_some_and(|end| self.now < end) && self.is_drained_by_karpenter()
+    }
+
+    fn eviction(&self) -> Action {
         Action::EvictPod {
-            pod: victim.object(),
-            grace_period_seconds: hold.spec.grace_period_seconds,
+            pod: self.pod.object(),
+            grace_period_seconds: self.hold.spec.grace_period_seconds,
         }
-    })
+    }
 }
 
 /// Returns whether `belay drain` detached the pod. Only that command and `belay cleanup` return it.

@@ -25,6 +25,8 @@ pub struct Input<'a> {
     pub live: Option<&'a [LivePod]>,
     /// The facts outside the workload, if the previous plan requested them.
     pub outlook: Option<Outlook>,
+    /// Whether Karpenter ignores a duration in `do-not-disrupt`, if the previous plan requested its version.
+    pub is_karpenter_outdated: Option<bool>,
     /// The API server's error, if it rejected the last attempt to start a replacement pod.
     pub refused: Option<&'a str>,
     pub rules: &'a HandoverRules,
@@ -77,6 +79,8 @@ pub struct Plan {
     pub needs_live_pods: bool,
     /// The pods for which [`Input::outlook`] is required to make further progress.
     pub needs_outlook: Option<OutlookQuery>,
+    /// Whether [`Input::is_karpenter_outdated`] is required to make further progress.
+    pub needs_karpenter_version: bool,
 }
 
 /// The pods to read an [`Outlook`] for.

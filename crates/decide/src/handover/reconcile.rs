@@ -6,8 +6,8 @@
 
 use super::plan::{Input, Plan};
 use super::{
-    deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart, revisions,
-    scale, wait,
+    churn, deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart,
+    revisions, scale, wait,
 };
 use crate::action::Action;
 use crate::policy::Mode;
@@ -43,6 +43,12 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
     if proactive::start_proactive_handovers(input, &mut plan).is_break() {
         return plan;
     }
+    if let (Some(workload), Some(protection)) = (input.workload, input.protection)
+        && churn::skip_repeated_handovers(input, workload, &protection.settings, &mut plan)
+            .is_break()
+    {
+        return plan;
+    }
     let holds = input.holds.clone();
     match (input.workload, input.protection) {
         (Some(workload), Some(protection)) if protection.settings.mode == Mode::Scale => {
@@ -76,8 +82,8 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         wait::reconcile(input, workload, &protection.settings, &mut plan);
     }
     marks::reconcile(input, &mut plan);
-    do_not_disrupt::reconcile(input, &mut plan);
     if let Some(workload) = input.workload {
+        do_not_disrupt::reconcile(input, workload, &mut plan);
         scale::sync_surge_copy(workload, &mut plan);
         min_ready::restore(input, workload, &mut plan);
         revisions::prune(input, workload, &mut plan);

@@ -30,7 +30,7 @@ use super::hold_status::{
 use super::plan::{Input, Plan};
 use super::scale::workload_object_ref;
 use super::situation::Replacement;
-use super::{Situation, Workload, min_ready, outlook, proactive, revisions, situation};
+use super::{Situation, Workload, deadlines, min_ready, outlook, proactive, revisions, situation};
 use crate::action::Action;
 use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
@@ -105,10 +105,7 @@ fn reconcile_open(
         );
     }
     if now >= hold.spec.deadline || hold.status.reason == "RollingBack" {
-        let why = format!(
-            "timed out at {} waiting for a replacement",
-            hold.spec.deadline.strftime("%H:%M:%SZ")
-        );
+        let why = deadlines::describe_timeout(workload, hold, "a replacement");
         return expired(input, workload, hold, &why);
     }
     let is_blocked =

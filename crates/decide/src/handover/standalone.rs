@@ -123,6 +123,7 @@ pub fn reconcile(
         holds: holds.iter().map(|hold| (hold, victim(hold))).collect(),
         live: None,
         outlook,
+        is_karpenter_outdated: None,
         refused,
         rules: &HandoverRules::default(),
         now,

@@ -164,6 +164,8 @@ fn deadline_is_capped_by_node_notice_period() {
     let on_spot = |since, notice: Option<i64>| {
         let notice = notice.map(SignedDuration::from_secs);
         let node = NodeRemoval {
+            grace_deadline: None,
+            node_created_at: Timestamp::UNIX_EPOCH,
             by: "AWS".into(),
             since,
             soft: false,

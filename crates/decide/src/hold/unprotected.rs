@@ -5,7 +5,7 @@
 //! # Events
 //!
 //! - `EvictedWithoutHandover` (Warning, Evict, workload): A protected pod that was ready left its node without
-//!   its handover. Either its handover had failed, or the webhook did not respond. The message reports which.
+//!   its handover. The message reports whether the handover failed, the node was about to terminate, or the webhook did not respond.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Facts, Request, Rules, decide};
 use crate::action::{Event, Reference};
-use crate::answer::Answer;
+use crate::answer::{Allowed, Answer};
 use crate::drain::Moment;
 use crate::handover::marks::is_drained;
 use crate::view::PodView;
@@ -41,6 +41,8 @@ pub struct Removal {
     pub is_eviction: bool,
     /// The pod's node is cordoned or being removed.
     pub is_node_drained: bool,
+    /// Until when the pod could be held, if its node terminates without waiting for it.
+    pub node_deadline: Option<Timestamp>,
 }
 
 /// The result of [`check`].
@@ -73,23 +75,23 @@ pub fn check(removal: &Removal, facts: &Facts<'_>, rules: &Rules, now: Timestamp
     let Some(workload) = facts.workload.filter(|_| !is_drained(pod)) else {
         return Verdict::NotReported;
     };
-    let (outcome, cause) = match hold.and_then(|hold| Some((hold.status.outcome?, &hold.status.message))) {
-        Some((Outcome::HandedOver | Outcome::NotNeeded, _)) => return Verdict::NotReported,
-        // Any other deletion, as by a rollout after a canceled drain, is not the result of the failure.
-        Some((outcome, message)) if outcome.is_failure() && (removal.is_eviction || removal.is_node_drained) => {
-            (outcome.as_str(), format!("its handover failed: {message}"))
-        }
-        _ if removal.is_eviction
-            && !may_be_exempt(removal, facts, rules)
-            && (hold.is_some() || needed_hold(removal, facts, rules)) =>
-        {
-            (
-                BYPASSED,
-                "Belay's webhook did not deny the eviction; check the webhook pods, and run `belay probe`".to_owned(),
-            )
-        }
-        _ => return Verdict::NotReported,
-    };
+    let (outcome, cause) =
+        match hold.and_then(|hold| Some((hold.status.outcome?, &hold.status.message))) {
+            Some((Outcome::HandedOver | Outcome::NotNeeded, _)) => return Verdict::NotReported,
+            // Any other deletion, as by a rollout after a canceled drain, is not the result of the failure.
+            Some((outcome, message))
+                if outcome.is_failure() && (removal.is_eviction || removal.is_node_drained) =>
+            {
+                (outcome.as_str(), format!("its handover failed: {message}"))
+            }
+            _ if removal.is_eviction
+                && !may_be_exempt(removal, facts, rules)
+                && (hold.is_some() || needed_hold(removal, facts, rules)) =>
+            {
+                cause_of_allowed_eviction(removal)
+            }
+            _ => return Verdict::NotReported,
+        };
     let (name, node) = (&pod.name, pod.node.as_deref().unwrap_or_default());
     let event = Event {
         namespace: pod.namespace.to_string(),
@@ -106,6 +108,21 @@ pub fn check(removal: &Removal, facts: &Facts<'_>, rules: &Rules, now: Timestamp
     }
 }
 
+/// Returns the metric's label and the cause for an eviction that no failed handover explains.
+fn cause_of_allowed_eviction(removal: &Removal) -> (&'static str, String) {
+    if removal
+        .node_deadline
+        .is_some_and(|deadline| deadline <= removal.at)
+    {
+        let cause = "the node terminates too soon to hold the pod; compare the pod's terminationGracePeriodSeconds with \
+                     the node's notice period or terminationGracePeriod";
+        (Outcome::Expired.as_str(), cause.to_owned())
+    } else {
+        let cause = "Belay's webhook did not deny the eviction; check the webhook pods, and run `belay probe`";
+        (BYPASSED, cause.to_owned())
+    }
+}
+
 /// Returns whether the webhook can have allowed the eviction because of its client, which is not known here. The tools
 /// that restart pods drain no nodes.
 fn may_be_exempt(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
@@ -116,7 +133,7 @@ fn may_be_exempt(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
         || rules.ignore_restarters && !removal.is_node_drained
 }
 
-/// Returns whether the webhook would have held a pod that has no hold.
+/// Returns whether the webhook would have held a pod that has no hold, if there had been time.
 fn needed_hold(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
     let PodView {
         namespace, name, ..
@@ -140,6 +157,6 @@ fn needed_hold(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
     };
     matches!(
         decide(&request, rules, &facts, None, then).answer,
-        Answer::Hold(_)
+        Answer::Hold(_) | Answer::Allow(Allowed::DeadlinePassed)
     )
 }

@@ -305,7 +305,7 @@ fn deadline_leaves_each_pod_its_grace_period() {
     for (taint, terminations, grace_period, expected) in table {
         let signals = evaluate_signals(&node(false, &[taint], &[]), &Signals::default()).unwrap();
         let removal = NodeRemoval::observe(None, signals, START)
-            .with_terminations(terminations.iter().map(|it| after(*it)));
+            .with_interruptions(terminations.iter().map(|it| after(*it)));
         assert_eq!(
             removal.until_for(grace_period, Group::Regular),
             expected.map(after),
@@ -362,13 +362,13 @@ fn only_a_client_with_a_final_deadline_and_no_taint_limits_a_hold() {
 }
 
 #[test]
-fn notice_period_leaves_time_for_each_later_group() {
+fn only_an_interruption_reserves_time_for_later_groups() {
     use Group::{Critical, CriticalDaemon, Daemon, Regular};
     let pods = [
         (Regular, 25, false),
         (Daemon, 5, false),
-        (Daemon, 10, false),
-        (Critical, 20, false),
+        (Daemon, 300, false),
+        (Critical, 10, false),
         (CriticalDaemon, 40, true),
     ];
     let pods = pods.map(|(group, grace_seconds, is_skipped_by_karpenter)| PodView {
@@ -381,18 +381,29 @@ fn notice_period_leaves_time_for_each_later_group() {
         ..crate::testing::pod("a", crate::testing::OLD, "node-1")
     });
     for (taint, group, expected) in [
-        (taints::DISRUPTED, Regular, 60),
-        (taints::DISRUPTED, Daemon, 70),
+        (taints::DISRUPTED, Regular, 75),
+        (taints::DISRUPTED, Daemon, 80),
         (taints::DISRUPTED, Critical, 90),
         (taints::TO_BE_DELETED, Regular, 90),
     ] {
         let signals = evaluate_signals(&node(false, &[taint], &[]), &Signals::default()).unwrap();
-        let removal =
-            NodeRemoval::observe(None, signals, START).with_terminations([after(120)].into_iter());
+        let removal = NodeRemoval::observe(None, signals, START);
+        let until = |removal: NodeRemoval| removal.with_pods(pods.iter()).until_for(None, group);
+        let at = |second| std::iter::once(after(second));
+
+        let interrupted = removal.clone().with_interruptions(at(120));
         assert_eq!(
-            removal.with_pods(pods.iter()).until_for(None, group),
+            until(interrupted.clone()),
             Some(after(expected)),
             "{taint} {group:?}"
+        );
+        assert_eq!(
+            until(removal.with_grace_period_ends(at(120))),
+            Some(after(90))
+        );
+        assert_eq!(
+            until(interrupted.with_grace_period_ends(at(100))),
+            Some(after(70))
         );
     }
 }

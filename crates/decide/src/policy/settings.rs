@@ -77,6 +77,11 @@ impl Settings {
         !(self.disabled.contains(&Mode::Scale) && self.disabled.contains(&Mode::Detach))
     }
 
+    /// Returns whether the controller has permission to evict held pods. The chart grants it with Detach.
+    pub fn can_evict_pods(&self) -> bool {
+        !self.disabled.contains(&Mode::Detach)
+    }
+
     /// Returns why the method was chosen, as the value of an EvictionHold's `status.methodReason`.
     pub fn method_reason(&self) -> &'static str {
         match self.auto_reason {

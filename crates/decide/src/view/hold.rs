@@ -275,8 +275,8 @@ pub enum Outcome {
     VictimGone,
     /// The deadline passed before a replacement pod was available or the job finished.
     Expired,
-    /// The hold had no reason to continue, so Belay released the pod before its deadline. The message reports what
-    /// stalled. `onBlocked: Wait` disables this.
+    /// Belay released the pod before its deadline. The message reports what stalled, or that Karpenter keeps moving
+    /// the pod. `onBlocked: Wait` disables the first case.
     Failed,
     /// Another client reverted the pod template, the replica count or the pod's owner twice.
     Reverted,

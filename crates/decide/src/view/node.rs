@@ -8,6 +8,8 @@ use jiff::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
     pub name: Arc<str>,
+    /// `metadata.creationTimestamp`.
+    pub created_at: Timestamp,
     /// `spec.unschedulable`: the node is cordoned.
     pub unschedulable: bool,
     /// Keys of the node's taints, in their original order.

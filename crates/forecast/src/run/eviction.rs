@@ -9,6 +9,7 @@ use belay_core::PodPhase;
 use belay_core::drainability::Drainability;
 use belay_core::eviction::{BudgetCheck, ClientRules, PodState, Protection, Readiness};
 use belay_core::operators::Operator;
+use belay_decide::node_removal;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use super::Run;
@@ -351,6 +352,20 @@ impl Run<'_> {
         }
     }
 
+    /// Returns how long after the drain's start the `terminationGracePeriod` of the pod's node ends its hold.
+    pub(super) fn termination_limit(&self, pod: PodIndex) -> Option<u64> {
+        let drain = self
+            .drain_of(pod)
+            .filter(|drain| drain.rollout.uses_node_pools)?;
+        let grace_seconds = self.inventory.pod(pod).grace_seconds;
+        let reserved = node_removal::time_to_stop(Some(grace_seconds.into()));
+        Some(
+            drain
+                .timeout?
+                .saturating_sub(reserved.as_secs().unsigned_abs()),
+        )
+    }
+
     /// Reports a hold that starts now and can last beyond the client's timeout. `busy_rule` is `None` for a handover.
     pub(super) fn check_hold_limit(&mut self, pod: PodIndex, busy_rule: Option<&str>, limit: u64) {
         let Some(drain) = self.drain_of(pod) else {
@@ -364,17 +379,8 @@ impl Run<'_> {
             limit
         };
         let total = self.now - drain.start + limit;
-        // Karpenter deletes a pod early enough for its grace period.
-        let reserved = if drain.rollout.uses_node_pools {
-            u64::from(self.inventory.pod(pod).grace_seconds)
-        } else {
-            0
-        };
-        let Some(timeout) = drain
-            .timeout
-            .map(|timeout| timeout.saturating_sub(reserved))
-            .filter(|timeout| total > *timeout)
-        else {
+        let timeout = self.termination_limit(pod).or(drain.timeout);
+        let Some(timeout) = timeout.filter(|timeout| total > *timeout) else {
             return;
         };
         let Stage::Bound(node) = self.replica(pod).stage else {

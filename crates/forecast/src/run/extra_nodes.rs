@@ -2,7 +2,6 @@
 //! ([`belay_decide::handover::do_not_disrupt`]).
 
 use belay_decide::handover::do_not_disrupt::MIN_KARPENTER_MINOR;
-use belay_decide::policy::Mode;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
@@ -21,12 +20,9 @@ impl Run<'_> {
             return;
         }
         let is_counted = |pod: PodIndex| {
-            let mode = self
-                .inventory
-                .pod(pod)
-                .handover
-                .map(|handover| handover.mode);
-            mode != Some(Mode::Detach) || self.outdated_karpenter().is_some()
+            let handover = self.inventory.pod(pod).handover;
+            let can_mark_pod = handover.is_some_and(|handover| handover.can_mark_pod);
+            !can_mark_pod || self.outdated_karpenter().is_some()
         };
         let held = self.denied.iter().filter_map(|(pod, denial)| {
             match (denial, self.replica(pod).stage) {
@@ -60,18 +56,13 @@ impl Run<'_> {
             .map(|node| self.node_name(*node))
             .collect();
         let advice = match self.outdated_karpenter() {
-            Some(minor) => {
-                format!(
-                    "Karpenter 1.{minor} does that for every method. Upgrade to 1.{MIN_KARPENTER_MINOR}."
-                )
-            }
-            None => {
-                "Only `Detach` handovers prevent that, which `handover: Auto` prefers.".to_owned()
-            }
+            Some(minor) => format!("Upgrade Karpenter from 1.{minor} to 1.{MIN_KARPENTER_MINOR}"),
+            None => "Enable `evictionHold.detach.enabled`".to_owned(),
         };
         let message = format!(
             "Karpenter is expected to launch an extra node for {} of the drained nodes, such as {}, because it provisions \
-             for both a held pod and its replacement. {advice}",
+             for both a held pod and its replacement. If it then consolidates those nodes, the pod can move twice more, the last \
+             time without a handover. {advice} to prevent that.",
             nodes.len(),
             nodes.first()?
         );

@@ -17,7 +17,7 @@ const TURN_SECONDS: u64 = 5;
 impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
-        let deadline = self.now + limit;
+        let deadline = self.hold_deadline(pod, limit);
         self.denied.set(
             pod,
             Denial::Handover {
@@ -30,6 +30,18 @@ impl Run<'_> {
         self.schedule(deadline, pod, EventKind::HandoverExpires);
         self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         self.check_hold_limit(pod, None, limit);
+    }
+
+    /// Returns when a hold with this limit expires, which is before the pod's node terminates.
+    fn hold_deadline(&self, pod: PodIndex, limit: u64) -> u64 {
+        let deadline = self.now + limit;
+        match (self.drain_of(pod), self.termination_limit(pod)) {
+            (Some(drain), Some(seconds)) => drain
+                .start
+                .saturating_add(seconds)
+                .clamp(self.now, deadline),
+            _ => deadline,
+        }
     }
 
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
@@ -87,7 +99,7 @@ impl Run<'_> {
             let is_excluded = inventory
                 .pod(pod)
                 .handover
-                .is_some_and(|handover| handover.is_excluded_from_spread);
+                .is_some_and(|handover| handover.can_mark_pod);
             if is_excluded && !inventory.model.has_required_affinity(pod) {
                 self.state.terminate(pod);
             }
@@ -248,7 +260,7 @@ impl Run<'_> {
                 self.denied.set(
                     pod,
                     Denial::Handover {
-                        deadline: self.now + limit,
+                        deadline: self.hold_deadline(pod, limit),
                         surge: None,
                     },
                 );

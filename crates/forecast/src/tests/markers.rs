@@ -3,7 +3,7 @@
 use belay_objects::Object;
 use serde_json::{Value, json};
 
-use super::{Cluster, client, reasons, rows};
+use super::{Cluster, DETACH, client, reasons, rows};
 use crate::FindingReason::{BudgetAllowsNone, DoNotDisrupt, NoReplicaLeft};
 use crate::NodeResult::{Blocked, Drained, Forced};
 use crate::{PodOutcome, WorkloadKind};
@@ -143,6 +143,30 @@ fn karpenter_deletes_pods_within_the_termination_grace_period() {
             (node.result, node.estimated_seconds, reasons(&forecast)),
             (result, seconds, findings),
             "{flag}"
+        );
+    }
+}
+
+#[test]
+fn hold_ends_30_seconds_before_the_termination_grace_period() {
+    // The replacement needs 10 seconds, and the pod would stop within 1.
+    for (period, is_handed_over) in [("41s", true), ("39s", false)] {
+        let mut cluster = Cluster::new(2).web(&[1]).with(|facts| {
+            facts.pods[0].handover = Some(DETACH);
+            facts.pods[0].grace_seconds = 1;
+        });
+        let claim = json!({"metadata": {"name": "claim"}, "spec": {"terminationGracePeriod": period},
+            "status": {"providerID": "n1"}});
+        cluster
+            .builder
+            .add_object(Object::NodeClaim(serde_json::from_value(claim).unwrap()));
+
+        let forecast = cluster.drain_with(client("karpenter"), &["n1"]);
+        let outcome = forecast.nodes[0].pods[0].outcome;
+        assert_eq!(
+            outcome == PodOutcome::HandedOver,
+            is_handed_over,
+            "{period}"
         );
     }
 }

@@ -291,7 +291,7 @@ impl Handovers {
             surge_replicas: u32::try_from(detach::concurrency(deployment, &standalone::settings()))
                 .unwrap_or(1),
             ends_if_blocked: false,
-            is_excluded_from_spread: false,
+            can_mark_pod: false,
             // Only the node's timeout applies.
             limit_seconds: u32::MAX,
             stops_first: false,
@@ -419,7 +419,7 @@ fn handover(
                 mode: policy.mode,
                 surge_replicas: u32::try_from(concurrent).unwrap_or(1),
                 ends_if_blocked: policy.on_blocked == OnBlocked::Release,
-                is_excluded_from_spread: policy.can_mark_pods(),
+                can_mark_pod: policy.can_mark_pods(),
                 limit_seconds: policy.readiness_deadline_seconds,
                 stops_first: workload.deployment.strategy == Strategy::Recreate,
             })

@@ -14,6 +14,7 @@ use belay_decide::view::{NodeView, PodView};
 use jiff::Timestamp;
 
 use super::sinks::{Affected, Indexed};
+use super::terminations::TerminationSource;
 use super::{Index, State, get};
 use crate::project::node_claim::BINDING_TIME;
 
@@ -170,7 +171,8 @@ impl State {
         let before = self.node_removals.get(node);
         let after = evaluated.map(|signal| {
             NodeRemoval::observe(before, signal, observed_at)
-                .with_terminations(self.terminations.of(node))
+                .with_interruptions(self.terminations.of(node, TerminationSource::SpotEvent))
+                .with_grace_period_ends(self.terminations.of(node, TerminationSource::NodeClaim))
                 .with_pods(self.ordered_pods_on(node))
         });
         if before == after.as_ref() {

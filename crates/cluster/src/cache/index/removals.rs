@@ -27,7 +27,13 @@ impl State {
                 at: Clock::wall(),
                 is_eviction: pod.shutdown.is_evicted,
                 is_node_drained: self.is_node_drained(pod),
+                node_deadline: self.node_deadline(before),
             })
+    }
+
+    fn node_deadline(&self, pod: &PodView) -> Option<Timestamp> {
+        let removal = self.node_removals.get(pod.node.as_ref()?)?;
+        removal.until_for(Some(pod.shutdown.grace_seconds.into()), pod.shutdown.group)
     }
 
     fn is_node_drained(&self, pod: &PodView) -> bool {
@@ -51,6 +57,7 @@ impl Index {
         // The watch of nodes can have been behind the watch of pods.
         let removal = Removal {
             is_node_drained: removal.is_node_drained || state.is_node_drained(pod),
+            node_deadline: removal.node_deadline.or_else(|| state.node_deadline(pod)),
             ..removal.clone()
         };
         let deployment = state.deployment_of(pod);

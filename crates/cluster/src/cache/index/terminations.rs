@@ -20,11 +20,15 @@ pub enum TerminationSource {
 pub(super) struct Terminations(BTreeMap<(TerminationSource, Box<str>), Termination>);
 
 impl Terminations {
-    pub(super) fn of(&self, node: &str) -> impl Iterator<Item = Timestamp> {
+    pub(super) fn of(
+        &self,
+        node: &str,
+        source: TerminationSource,
+    ) -> impl Iterator<Item = Timestamp> {
         self.0
-            .values()
-            .filter(move |termination| *termination.node == *node)
-            .map(|termination| termination.at)
+            .iter()
+            .filter(move |((from, _), termination)| *from == source && *termination.node == *node)
+            .map(|(_, termination)| termination.at)
     }
 
     #[cfg(test)]

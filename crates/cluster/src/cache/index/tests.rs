@@ -60,6 +60,7 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         problem: None,
         unready_since: None,
         has_busy_hints: false,
+        is_busy: false,
         scale_down_mark: ScaleDownMark::Free,
         startup: belay_decide::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,

@@ -378,6 +378,7 @@ fn expired_pod_is_evicted_with_the_requested_grace_period_if_its_node_terminates
             ..scene.workload()
         };
         let plan = crate::handover::reconcile(&Input {
+            is_karpenter_outdated: None,
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: vec![(&scene.holds[0], Some(&scene.pods[0]))],

@@ -149,10 +149,7 @@ pub(super) fn classify<'a>(
                 release(hold, Outcome::NotNeeded, why, now)
             }
             (_, Some(_)) if now >= hold.spec.deadline => {
-                let why = format!(
-                    "timed out at {} waiting for a surge pod",
-                    hold.spec.deadline.strftime("%H:%M:%SZ")
-                );
+                let why = deadlines::describe_timeout(workload, hold, "a surge pod");
                 release(
                     hold,
                     Outcome::Expired,
@@ -236,8 +233,9 @@ fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
 /// Returns whether the hold continues without eviction requests because its node is being removed. This is not needed
 /// for an EvictionRequest, whose responder keeps renewing the request.
 fn is_for_ongoing_node_removal(workload: &Workload<'_>, hold: &HoldView) -> bool {
-    hold.spec.trigger == HoldTrigger::NodeRemoval
-        && has_proactive_signal(workload, &hold.spec.victim_node)
+    let is_proactive = hold.spec.trigger == HoldTrigger::NodeRemoval
+        && has_proactive_signal(workload, &hold.spec.victim_node);
+    is_proactive || drain::is_requested_by_karpenter(hold)
 }
 
 /// Returns whether the node has a removal signal other than Belay's own taint, which starts no proactive handover.

@@ -158,6 +158,13 @@ impl<'a> ScaleTarget<'a> {
     }
 }
 
+/// Returns the replica count that the workload has once its surge has ended.
+pub(in crate::handover) fn replicas_without_surge(workload: &Workload<'_>) -> i32 {
+    let deployment = workload.deployment;
+    let lag = ScaleTarget::for_workload(workload).lag(deployment);
+    deployment.replicas - surge_replicas(workload) - lag
+}
+
 /// Returns how many replicas a surge currently adds to the workload.
 pub(in crate::handover) fn surge_replicas(workload: &Workload<'_>) -> i32 {
     ScaleTarget::for_workload(workload)

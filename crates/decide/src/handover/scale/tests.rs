@@ -235,6 +235,7 @@ impl Stage {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         reconcile(&Input {
+            is_karpenter_outdated: None,
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self

@@ -194,6 +194,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
     use crate::handover::reconcile::reconcile;
     let scene = Scene::requested();
     let plan = reconcile(&Input {
+        is_karpenter_outdated: None,
         workload: None,
         protection: None,
         holds: vec![(&scene.holds[0], None)],

@@ -28,6 +28,8 @@ fn removal_since(since: Timestamp) -> NodeRemoval {
         soft: false,
         notice: None,
         deadline: None,
+        grace_deadline: None,
+        node_created_at: Timestamp::UNIX_EPOCH,
         only_cordoned: false,
         groups: <_>::default(),
         tainted_by: None,
@@ -85,6 +87,7 @@ impl Case {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         reconcile(&Input {
+            is_karpenter_outdated: None,
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: scene

@@ -18,6 +18,7 @@ fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
         at: START,
         is_eviction: true,
         is_node_drained: true,
+        node_deadline: None,
     };
     let mut case = Case {
         scene,
@@ -126,8 +127,18 @@ fn outcome_of_the_hold_decides() {
 
 #[test]
 fn eviction_without_a_hold_is_reported_only_if_the_webhook_would_have_denied_it() {
-    let table: [Row; 9] = [
+    let table: [Row; 11] = [
         ("protected", |_| {}, BYPASSED),
+        (
+            "the node's deadline had passed",
+            |case| case.removal.node_deadline = Some(after(-1)),
+            "Expired",
+        ),
+        (
+            "the node's deadline left time",
+            |case| case.removal.node_deadline = Some(after(1)),
+            BYPASSED,
+        ),
         (
             "the hold may not be cached yet",
             |case| case.second = 1,

@@ -228,6 +228,7 @@ impl World {
         let (workload, protection) = (Some(&workload), Some(&protection));
         let outlook = Some(crate::handover::plan::Outlook::default());
         reconcile(&Input {
+            is_karpenter_outdated: None,
             workload,
             protection,
             holds,

@@ -80,6 +80,7 @@ impl World {
         let view = PodView {
             unready_since: None,
             has_busy_hints: false,
+            is_busy: false,
             scale_down_mark: ScaleDownMark::Free,
             namespace: "shop".into(),
             name: format!("{}-{id}", set.view.name).into(),

@@ -258,6 +258,7 @@ fn view(name: &str, has_busy_hints: bool) -> PodView {
         unschedulable: false,
         problem: None,
         has_busy_hints,
+        is_busy: false,
         scale_down_mark: ScaleDownMark::Free,
         startup: belay_decide::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,

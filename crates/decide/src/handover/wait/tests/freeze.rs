@@ -316,6 +316,7 @@ impl World {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         let plan = crate::handover::reconcile(&Input {
+            is_karpenter_outdated: None,
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: scene

@@ -273,6 +273,7 @@ impl World {
         cached.with_workload(|workload| {
             let (workload, protection) = (Some(workload), protection.as_ref());
             reconcile(&Input {
+                is_karpenter_outdated: None,
                 workload,
                 protection,
                 holds,

@@ -1,0 +1,102 @@
+//! Ends the cycle in which each handover makes Karpenter launch the node for the next one.
+//!
+//! Without a lease ([`super::do_not_disrupt`]), Karpenter launches an extra node for the held pod. It then consolidates
+//! the replacement's node onto the extra one, which starts the next handover. An eviction without a handover launches
+//! no node, so Belay skips the third handover of such a sequence.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::ControlFlow;
+
+use jiff::SignedDuration;
+
+use super::hold_status::release;
+use super::plan::{Input, Plan};
+use super::situation::Workload;
+use crate::drain::is_requested_by_karpenter;
+use crate::policy::Settings;
+use crate::view::hold::{HoldView, Outcome, Phase};
+use crate::view::{PodView, Strategy};
+
+/// The longest pause between two handovers of a cycle. Karpenter removes an extra node that has been empty for
+/// `consolidateAfter`, so a cycle needs a short value.
+const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(5);
+
+/// Releases the new holds that would continue a cycle. Breaks if the plan must be executed before any handover starts.
+pub(super) fn skip_repeated_handovers(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    settings: &Settings,
+    plan: &mut Plan,
+) -> ControlFlow<()> {
+    let repeated: Vec<&HoldView> = input
+        .holds
+        .iter()
+        .filter(|(hold, victim)| victim.is_some_and(|pod| is_repeated(input, workload, hold, pod)))
+        .map(|(hold, _)| *hold)
+        .collect();
+    if repeated.is_empty() {
+        return ControlFlow::Continue(());
+    }
+
+    let remedy = match (settings.can_mark_pods(), input.is_karpenter_outdated) {
+        (false, _) => "enable evictionHold.detach.enabled",
+        (true, Some(true)) => "upgrade Karpenter to 1.12",
+        // The leases work, so Karpenter has its own reason to move the pod again.
+        (true, Some(false)) => return ControlFlow::Continue(()),
+        (true, None) => {
+            plan.needs_karpenter_version = true;
+            return ControlFlow::Break(());
+        }
+    };
+    for hold in repeated {
+        let message = format!(
+            "Karpenter is moving the pod for the third time, and each handover makes it launch another node, so Belay \
+             skipped this one; to prevent that, {remedy}, or set the NodePool's consolidateAfter to 1m or more"
+        );
+        plan.add(release(hold, Outcome::Failed, message, input.now));
+    }
+    ControlFlow::Break(())
+}
+
+/// Returns whether a new hold follows two handovers, and Karpenter has launched the pod's node since the first started.
+///
+/// During the drift of many nodes, a pod can also move several times, but it then leaves old nodes.
+fn is_repeated(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+) -> bool {
+    let would_overlap = workload.deployment.strategy != Strategy::Recreate;
+    if hold.status.phase != Phase::Pending || !is_requested_by_karpenter(hold) || !would_overlap {
+        return false;
+    }
+    let Some(removal) = workload.node_removals.get(&*hold.spec.victim_node) else {
+        return false;
+    };
+
+    handovers_before(input, hold)
+        .filter(|second| victim.created_at.as_second() >= second.spec.requested_at.as_second())
+        .flat_map(|second| handovers_before(input, second))
+        .any(|first| removal.node_created_at.as_second() >= first.spec.requested_at.as_second())
+}
+
+/// Returns Karpenter's handovers from other nodes that ended shortly before this hold started.
+fn handovers_before<'a>(
+    input: &'a Input<'_>,
+    hold: &'a HoldView,
+) -> impl Iterator<Item = &'a HoldView> {
+    let earlier_holds = input.holds.iter().map(|(earlier, _)| *earlier);
+    earlier_holds.filter(move |earlier| {
+        let pause = earlier
+            .status
+            .released_at
+            .map(|at| hold.spec.requested_at.duration_since(at));
+        earlier.status.outcome == Some(Outcome::HandedOver)
+            && is_requested_by_karpenter(earlier)
+            && earlier.spec.victim_node != hold.spec.victim_node
+            && pause.is_some_and(|pause| (SignedDuration::ZERO..=MAX_PAUSE).contains(&pause))
+    })
+}
