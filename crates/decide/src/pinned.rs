@@ -13,7 +13,7 @@
 //!   terminating pods are gone. The message names the pod that it is waiting for. There is no EvictionHold. To evict the pod now, annotate
 //!   it with `belay.dev/handover=Off`.
 //! - `DaemonSetPodLast`: Cluster Autoscaler is removing the node, and a held pod may need this DaemonSet pod. The hold
-//!   ends like `PinnedPodLast`.
+//!   ends once the held pods are terminating.
 
 #[cfg(test)]
 mod tests;

@@ -61,7 +61,7 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
 
 /// Cluster Autoscaler taints the node, and then requests all evictions concurrently.
 #[test]
-fn cluster_autoscaler_evicts_a_daemon_set_pod_after_the_held_pod_is_gone() {
+fn cluster_autoscaler_evicts_a_daemon_set_pod_once_the_held_pod_is_terminating() {
     detach("daemon", async |ns: &Namespace| {
         let node = ns.nodes(1).await?.remove(0);
         let daemon = daemon_pod(ns, "agent", json!({})).await?;
@@ -86,10 +86,14 @@ fn cluster_autoscaler_evicts_a_daemon_set_pod_after_the_held_pod_is_gone() {
         ns.evict(&victim.name, Expected::Held).await?;
         waits_for("handover").await?;
         gate.open();
-        waits_for("termination").await?;
+        evict_until_allowed(ns, &daemon).await?;
+        ensure!(
+            ns.pod_info(&victim.name).await?.terminating,
+            "the DaemonSet's pod left before the held pod"
+        );
         ns.kubectl(["delete", "pod", &victim.name, "--force"])
             .ok()
-            .await?;
-        evict_until_allowed(ns, &daemon).await
+            .await
+            .map(drop)
     });
 }

@@ -48,6 +48,8 @@ impl LastPod {
             }
             Activity::Queued(cause) => cause,
             Activity::Held(cause) => Some(cause),
+            // Cluster Autoscaler deletes the node as soon as the other pods are gone, which would leave no time to stop.
+            Activity::Terminating if self.group.is_daemon() => return false,
             Activity::Terminating => None,
         };
         match cause {

@@ -75,6 +75,31 @@ fn last_pod_waits_only_for_a_pod_that_leaves_without_it() {
     );
 }
 
+#[test]
+fn daemon_set_pod_waits_until_a_held_pod_is_terminating() {
+    for group in [Group::Daemon, Group::CriticalDaemon] {
+        let daemon = LastPod {
+            group,
+            can_become_busy: false,
+        };
+        let waits_for = |activity| {
+            let neighbor = Neighbor {
+                activity,
+                group: Group::Regular,
+                is_pinned: false,
+            };
+            daemon.waits_for(neighbor, ClientOrder::WithDaemons)
+        };
+
+        assert!(waits_for(Activity::Held(Cause::Handover)), "{group:?}");
+        assert!(
+            waits_for(Activity::Queued(None)),
+            "{group:?}: a released pod still serves"
+        );
+        assert!(!waits_for(Activity::Terminating), "{group:?}");
+    }
+}
+
 fn neighbor() -> impl Strategy<Value = Neighbor> {
     let causes = select(vec![
         None,
