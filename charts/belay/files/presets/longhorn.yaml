@@ -13,7 +13,7 @@
 #   budget (controller/instance_manager_controller.go, canDeleteInstanceManagerPDB).
 # - `ownerID` remains the last node until the Volume is attached again (isResponsibleFor).
 # - `workloadsStatus` is null until a pod uses the Volume. `lastPodRefAt` is set after the last pod is deleted
-#   (controller/kubernetes_pv_controller.go, setWorkloads).
+#   (controller/kubernetes_pv_controller.go, setWorkloads). A pod that has finished remains in the list until it is deleted.
 #
 # Limitations:
 # - A Volume does not list the nodes of its replicas, so it holds the instance managers on all nodes. If a node has
@@ -45,6 +45,7 @@
         && v.spec.numberOfReplicas > 1
         && (v.status.state in ['attaching', 'attached'] || v.status.ownerID == pod.spec.nodeName
         && has(v.status.kubernetesStatus.workloadsStatus) && v.status.kubernetesStatus.workloadsStatus != null
+        && v.status.kubernetesStatus.workloadsStatus.exists(w, has(w.podStatus) && w.podStatus in ['Pending', 'Running'])
         && (v.status.kubernetesStatus.lastPodRefAt == ''
         || now - timestamp(v.status.kubernetesStatus.lastPodRefAt) < duration('1m'))))
       message: waiting for a Longhorn volume to attach, which shows whether it is degraded

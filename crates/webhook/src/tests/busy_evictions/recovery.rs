@@ -165,8 +165,16 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     };
     let mut never_used = moving("detached", "node-1", json!(""));
     never_used["kubernetesStatus"]["workloadsStatus"] = Value::Null;
+    let used_by = |phases: [&str; 2]| {
+        let mut status = moving("detached", "node-1", json!(""));
+        status["kubernetesStatus"]["workloadsStatus"] =
+            phases.map(|phase| json!({"podStatus": phase})).into();
+        status
+    };
     let table = [
         ("default", never_used, "Allow Idle"),
+        ("default", used_by(["Succeeded", "Failed"]), "Allow Idle"),
+        ("default", used_by(["Succeeded", "Running"]), "Hold PodBusy"),
         (
             "default",
             moving("detached", "node-1", json!("")),
