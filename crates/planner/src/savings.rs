@@ -82,7 +82,7 @@ pub fn savings(
             blockers = fixes::blocker_reports(&cluster, plan_options, &kept, &mut has_time);
             let kept = remaining::by_name(&cluster, kept);
             drop(cluster);
-            let own = karpenter::own_options(plan_options);
+            let own = karpenter::own_options();
             after_karpenter = (start.karpenter_alone(&own, &mut has_time)).map(|end| {
                 remaining::by_name(
                     &end.cluster,

@@ -14,10 +14,9 @@ use crate::context::PlanContext;
 use crate::lanes::{self, search};
 
 /// Returns the options of Karpenter's search, which knows nothing of Belay's settings.
-pub(super) fn own_options(options: &PlanOptions) -> PlanOptions {
+pub(super) fn own_options() -> PlanOptions {
     PlanOptions {
         search: Search::Prefixes,
-        node_pools: options.node_pools.clone(),
         ..PlanOptions::default()
     }
 }
@@ -53,8 +52,14 @@ pub(super) fn verdicts(
         else {
             continue;
         };
+        // Karpenter can replace the node together with nodes of a pool that the plan omits.
+        let is_kept_by_filter = !options.node_pools.is_empty()
+            && remaining.is_some_and(|nodes| !nodes.contains_key(cluster.node_name(id)));
         // Karpenter knows none of these rules.
-        if why.fix == Some(Fix::LowerMinSavings) || why.is_unknown_to_karpenter() {
+        if is_kept_by_filter
+            || why.fix == Some(Fix::LowerMinSavings)
+            || why.is_unknown_to_karpenter()
+        {
             removed.push(id);
             continue;
         }
@@ -71,7 +76,7 @@ pub(super) fn verdicts(
     }
     let nodes =
         NodePartition::without_exclusions(cluster, removed.into_iter().filter(is_karpenter_node));
-    let own = own_options(options);
+    let own = own_options();
     let blockers = Blockers::new(cluster, &own, Horizon::Eventually, &nodes);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(PlacementLimits::from(&own));

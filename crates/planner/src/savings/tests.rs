@@ -1,5 +1,6 @@
 mod dedicated;
 mod exhaustive;
+mod node_pool_filter;
 mod operators;
 mod order;
 mod recreation;
