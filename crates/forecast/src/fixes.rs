@@ -133,23 +133,37 @@ pub(crate) fn protected(marker: Marker) -> String {
     ))
 }
 
-/// Limits a hold to half of the client's timeout, which leaves time for the pod to terminate.
-pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
-    let seconds = timeout / 2;
-    let (setting, risk) = if is_busy {
-        (
-            format!("maxBusy: {seconds}s in the busy rule"),
-            "interrupts longer jobs",
-        )
+/// What keeps a pod on its node for longer than the eviction client waits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LongHold {
+    Busy,
+    /// The workload's slowest pod needs this long to become available.
+    Handover {
+        startup_seconds: u64,
+    },
+}
+
+/// Limits a hold to half of the client's timeout, which leaves time for the pod to terminate. A deadline that the startup
+/// exceeds would fail every handover, so it is never proposed.
+pub(crate) fn hold_outlasts(hold: LongHold, timeout: u64, is_cluster_autoscaler: bool) -> String {
+    let raise = if is_cluster_autoscaler {
+        "Raise Cluster Autoscaler's --max-pod-eviction-time"
     } else {
-        (
-            format!("readinessDeadlineSeconds: {seconds} in the policy"),
-            "ends the handover of a slower pod",
-        )
+        "Raise the drain timeout"
     };
-    comment(&format!(
-        "Raise the drain timeout, or set {setting}, which {risk}."
-    ))
+    let seconds = timeout / 2;
+    comment(&match hold {
+        LongHold::Busy => format!(
+            "{raise}, or set maxBusy: {seconds}s in the busy rule, which interrupts longer jobs."
+        ),
+        LongHold::Handover { startup_seconds } if startup_seconds < seconds => format!(
+            "{raise}, or set readinessDeadlineSeconds: {seconds} in the policy, which ends the handover of a slower pod."
+        ),
+        LongHold::Handover { startup_seconds } => format!(
+            "{raise}. Keep readinessDeadlineSeconds above the {} that a replacement pod needs.",
+            format_duration(startup_seconds)
+        ),
+    })
 }
 
 /// `sleep_seconds` is the pod's `preStop` sleep.

@@ -457,6 +457,15 @@ impl<'a> Inventory<'a> {
         )
     }
 
+    /// Returns how long the slowest pod of this pod's workload needs to become available.
+    pub(crate) fn slowest_handover_seconds(&self, pod: PodIndex) -> u64 {
+        self.members(self.pod(pod).workload)
+            .iter()
+            .map(|member| self.startup_seconds(*member) + self.availability_delay(*member))
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Returns whether the pod's workload is down while `belay drain` moves the pod.
     pub(crate) fn is_fragile(&self, pod: PodIndex) -> bool {
         self.is_single_instance(pod)

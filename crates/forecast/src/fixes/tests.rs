@@ -36,8 +36,17 @@ fn advice_names_the_setting_in_a_comment() {
             unschedulable(Some(Reason::VolumeNotFound)),
             "Create the claim",
         ),
-        (hold_outlasts(true, 900), "maxBusy: 450s"),
-        (hold_outlasts(false, 300), "readinessDeadlineSeconds: 150"),
+        (hold_outlasts(LongHold::Busy, 900, false), "maxBusy: 450s"),
+        (
+            hold_outlasts(
+                LongHold::Handover {
+                    startup_seconds: 10,
+                },
+                300,
+                false,
+            ),
+            "readinessDeadlineSeconds: 150",
+        ),
     ];
     for (fix, expected) in cases {
         assert!(

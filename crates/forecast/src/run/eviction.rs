@@ -15,6 +15,7 @@ use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 use super::Run;
 use super::health::{Cause, Stage};
 use super::queue::EventKind;
+use crate::fixes::LongHold;
 use crate::report::{FindingReason, PodOutcome};
 use crate::{fixes, messages};
 
@@ -386,11 +387,19 @@ impl Run<'_> {
         let Stage::Bound(node) = self.replica(pod).stage else {
             return;
         };
+        let inventory = self.inventory;
+        let is_cluster_autoscaler = drain.rollout.scales_down;
         let key = self.key(pod, FindingReason::HoldOutlastsEvictor);
         self.findings.describe(key, || {
+            let hold = match busy_rule {
+                Some(_) => LongHold::Busy,
+                None => LongHold::Handover {
+                    startup_seconds: inventory.slowest_handover_seconds(pod),
+                },
+            };
             (
                 messages::hold_outlasts(busy_rule, total, timeout),
-                fixes::hold_outlasts(busy_rule.is_some(), timeout),
+                fixes::hold_outlasts(hold, timeout, is_cluster_autoscaler),
             )
         });
         self.report(pod, FindingReason::HoldOutlastsEvictor, node, false);

@@ -304,3 +304,71 @@ fn budget_applies_to_a_surge_if_a_scale_down_would_remove_an_unready_pod() {
         );
     }
 }
+
+#[test]
+fn fix_proposes_no_deadline_below_the_startup() {
+    struct Case {
+        client: &'static str,
+        /// The startup of the held pod, and of a pod on another node.
+        startups: [u32; 2],
+        advice: &'static str,
+        has_deadline: bool,
+    }
+    let cases = [
+        Case {
+            client: "cluster-autoscaler",
+            startups: [135, 135],
+            advice: "--max-pod-eviction-time",
+            has_deadline: false,
+        },
+        Case {
+            client: "eks",
+            startups: [449, 10],
+            advice: "readinessDeadlineSeconds: 450",
+            has_deadline: true,
+        },
+        Case {
+            client: "eks",
+            startups: [450, 10],
+            advice: "Raise the drain timeout.",
+            has_deadline: false,
+        },
+        Case {
+            client: "eks",
+            startups: [10, 500],
+            advice: "Raise the drain timeout.",
+            has_deadline: false,
+        },
+    ];
+    for Case {
+        client,
+        startups,
+        advice,
+        has_deadline,
+    } in cases
+    {
+        let cluster = Cluster::new(2).web(&[1, 2]).with(|facts| {
+            for (pod, startup) in facts.pods.iter_mut().zip(startups) {
+                pod.startup_seconds = Some(startup);
+            }
+        });
+        let handover = Handover {
+            limit_seconds: 1200,
+            ..SCALE
+        };
+        let forecast = protect(cluster, handover).drain_with(super::client(client), &["n1"]);
+
+        assert_eq!(
+            reasons(&forecast),
+            [(HoldOutlastsEvictor, false)],
+            "{client} {startups:?}"
+        );
+        let fix = &forecast.findings[0].fix;
+        assert!(fix.contains(advice), "{fix}");
+        assert_eq!(
+            fix.contains("readinessDeadlineSeconds:"),
+            has_deadline,
+            "{fix}"
+        );
+    }
+}
