@@ -4,22 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::HOSTNAME;
 
-use crate::pod::PodSpec;
 use crate::pod_affinity::{Affinity, Expression, NodeSelector, NodeTerm};
 use crate::storage::PersistentVolumeSpec;
 use crate::workload::HandoverSpec;
 
-impl PodSpec {
+impl HandoverSpec {
     /// Returns whether the node selector or the node affinity specifies one node by name.
     pub fn selects_one_node(&self) -> bool {
         selects_one_node(&self.node_selector, &self.affinity)
     }
-}
 
-impl HandoverSpec {
-    /// Like [`PodSpec::selects_one_node`].
-    pub fn selects_one_node(&self) -> bool {
-        selects_one_node(&self.node_selector, &self.affinity)
+    /// Returns whether the pod's selectors or claims [can pin it](NodeConstraint::can_pin).
+    pub fn can_be_pinned(&self) -> bool {
+        NodeConstraint::new(&self.node_selector, &self.affinity)
+            .can_pin(self.claims().next().is_some())
     }
 }
 
@@ -66,6 +64,11 @@ impl NodeConstraint {
             ));
         }
         self
+    }
+
+    /// Returns whether a pod with this constraint can be pinned, so that its volumes and the nodes must be read.
+    pub fn can_pin(&self, has_claims: bool) -> bool {
+        has_claims || self.name.is_some() || !self.labels.is_empty()
     }
 
     /// Returns whether the constraint has this node's name, so that no other node must be checked. CSI drivers for local

@@ -128,8 +128,8 @@ async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube:
         return Ok(Placement::Free);
     }
     // Every scheduled pod has a `nodeName`. If its template has one too, the replacement starts despite the cordon.
-    let can_be_pinned = spec.selects_one_node() || spec.claims().next().is_some();
-    let is_pinned = can_be_pinned && needs_node(client, namespace, &spec, &spec.node_name).await?;
+    let is_pinned =
+        spec.can_be_pinned() && needs_node(client, namespace, &spec, &spec.node_name).await?;
     Ok(if is_pinned {
         Placement::Pinned
     } else {

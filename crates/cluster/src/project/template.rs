@@ -22,6 +22,7 @@ pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView
         lacks_readiness_probe: spec.readiness_gates.is_empty()
             && all_lack(|it| it.readiness_probe.is_some() || it.startup_probe.is_some()),
         is_pinned_to_node: !spec.node_name.is_empty() || spec.selects_one_node(),
+        can_be_pinned: spec.can_be_pinned(),
         has_self_affinity: has_self_affinity(metadata, spec),
         spread: spec.topology_spread_constraints.iter().map(spread).max(),
         grace_period_seconds: spec.termination_grace_period_seconds,

@@ -11,6 +11,8 @@ pub struct TemplateView {
     pub lacks_readiness_probe: bool,
     /// The pod can run only on one node, which the template specifies by name.
     pub is_pinned_to_node: bool,
+    /// The template selects nodes or has claims, so only the API server can show whether a pod has another node.
+    pub can_be_pinned: bool,
     /// A required pod affinity selects the template's own pods on the same node. While one of them runs, a replacement
     /// cannot start on a node that has none, even on a new node.
     pub has_self_affinity: bool,

@@ -62,8 +62,8 @@ impl PinnedPods {
             .iter()
             .filter_map(|volume| volume.persistent_volume_claim.as_ref());
         let claims: Vec<String> = claims.map(|claim| claim.claim_name.clone()).collect();
-        if pod.spec.selects_one_node() || !claims.is_empty() {
-            let constraint = NodeConstraint::new(&pod.spec.node_selector, &pod.spec.affinity);
+        let constraint = NodeConstraint::new(&pod.spec.node_selector, &pod.spec.affinity);
+        if constraint.can_pin(!claims.is_empty()) {
             let view = project::pod(&PodSubset::from(pod), false);
             self.pods.push(PossiblyPinned {
                 position,

@@ -399,6 +399,12 @@ fn pod_that_can_run_only_on_its_node_is_evicted_last() {
             node("node-2", "b"),
         ]
     };
+    let in_zone = |other_zone: &str| {
+        let mut other = node("node-2", "b");
+        other["metadata"]["labels"]["topology.kubernetes.io/zone"] = other_zone.into();
+        let selector = json!({"nodeSelector": {"topology.kubernetes.io/zone": "a"}});
+        vec![member(&selector), node("node-1", "a"), other]
+    };
     let by_name = json!({"kubernetes.io/hostname": "node-1"});
     let selecting = vec![member(&json!({"nodeSelector": by_name}))];
     let mut opted_out = web(&json!({}), Some("Off"));
@@ -425,6 +431,18 @@ fn pod_that_can_run_only_on_its_node_is_evicted_last() {
         (
             "zonal volume",
             with_volume("topology.kubernetes.io/zone", "a"),
+            Some("{enabled: true}"),
+            false,
+        ),
+        (
+            "label of one node",
+            in_zone("b"),
+            Some("{enabled: true}"),
+            true,
+        ),
+        (
+            "label of two nodes",
+            in_zone("a"),
             Some("{enabled: true}"),
             false,
         ),

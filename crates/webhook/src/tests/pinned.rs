@@ -371,3 +371,60 @@ async fn pod_waits_for_a_terminating_neighbor_only_after_a_hold_and_unless_that_
         assert_eq!(drain.evict().await.0, expected, "{row:?}");
     }
 }
+
+#[tokio::test]
+async fn pod_of_a_deployment_is_held_if_only_its_node_has_the_labels() {
+    const NODES: &str = "GET /api/v1/nodes";
+    struct Case {
+        node_selector: Value,
+        decision: &'static str,
+        /// The reads for two eviction requests.
+        reads: &'static [&'static str],
+    }
+    let cases = [
+        Case {
+            node_selector: json!({"pool": "unique"}),
+            decision: HELD,
+            reads: &[POD, NODES, POD],
+        },
+        Case {
+            node_selector: json!({"pool": "general"}),
+            decision: ALLOWED,
+            reads: &[POD, NODES],
+        },
+        Case {
+            node_selector: json!({}),
+            decision: ALLOWED,
+            reads: &[],
+        },
+    ];
+    for Case {
+        node_selector,
+        decision,
+        reads,
+    } in cases
+    {
+        let spec = json!({"volumes": null, "nodeSelector": node_selector});
+        let pod = json!({"spec": spec,
+            "metadata": {"ownerReferences": [controller("apps/v1", "ReplicaSet", "db-1a", "db-set")]}});
+        let set = json!({"metadata": {"namespace": "default", "name": "db-1a", "uid": "db-set",
+            "ownerReferences": [controller("apps/v1", "Deployment", "db", "db-deployment")]}});
+        let deployment = json!({"metadata": {"namespace": "default", "name": "db", "uid": "db-deployment"},
+            "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "db"}}, "template": {"spec": spec}}});
+        let drain = Drain::new("", database(&pod), local_volume()).await;
+        drain.sink().apply(project::deployment(
+            &serde_json::from_value(deployment).unwrap(),
+        ));
+        drain
+            .sink()
+            .apply(project::replica_set(&serde_json::from_value(set).unwrap()));
+
+        for _ in 0..2 {
+            assert_eq!(drain.evict().await.0, decision, "{node_selector}");
+        }
+        // The policies are read for every Deployment that seems unprotected.
+        let mut placement_reads = drain.take_reads();
+        placement_reads.retain(|read| !read.ends_with("/handoverpolicies"));
+        assert_eq!(placement_reads, reads, "{node_selector}");
+    }
+}

@@ -69,8 +69,7 @@ impl State {
     fn is_exempt(&self, pod: &PodView) -> bool {
         match self.deployment_of(pod) {
             Some(deployment) => {
-                is_opted_out(deployment.handover.as_deref())
-                    || !deployment.template.is_pinned_to_node && deployment.claims.is_empty()
+                is_opted_out(deployment.handover.as_deref()) || !deployment.template.can_be_pinned
             }
             None => self
                 .stateful_set_of(pod)
