@@ -8,6 +8,7 @@
     reason = "a panic in a helper fails the calling test"
 )]
 
+mod anti_affinity;
 mod deadlines;
 mod drift;
 mod empty;

@@ -261,7 +261,7 @@ fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -
             watches,
             resources.clone(),
             claims,
-            node_claim,
+            |claim: &DynamicObject| node_claim(claim, Clock::wall()),
             NodeClaimSink(index.clone()),
         ),
     ]

@@ -334,15 +334,13 @@ impl Controller {
     ) -> Result<LiveReads, ApplyError> {
         if let Some(query) = outlook {
             let Shared { client, index, .. } = &self.shared;
-            let is_launching = index.is_node_launching(query.needs_node_since, now);
+            let upcoming = live::capacity::UpcomingNodes {
+                launches: index.launches(now),
+                unavailable: index.unavailable_nodes(now),
+            };
             let read =
-                live::handover::outlook(client, &key.namespace, query, is_launching, now).await?;
-            let unavailable = index.unavailable_nodes(now);
-            let is_node_returning =
-                live::capacity::is_node_returning(client, &key.namespace, query, unavailable)
-                    .await?;
+                live::handover::outlook(client, &key.namespace, query, &upcoming, now).await?;
             reads.outlook = Some(Outlook {
-                is_node_returning,
                 stranded_since: index.stranded_since(query, self.started_at),
                 ..read
             });

@@ -155,8 +155,11 @@ pub(crate) async fn outlook(
     now: Timestamp,
 ) -> Result<Outlook, RequestError> {
     let namespace = workload.namespace().unwrap_or_default();
-    let is_launching = live::capacity::is_node_launching(client, query, now).await?;
-    Ok(live::handover::progress(client, namespace, query, is_launching, now).await?)
+    let upcoming = live::capacity::UpcomingNodes {
+        launches: live::capacity::list_launches(client, query, now).await?,
+        ..Default::default()
+    };
+    Ok(live::handover::progress(client, namespace, query, &upcoming, now).await?)
 }
 
 pub(crate) async fn has_job_failed(

@@ -9,6 +9,7 @@ pub mod autoscaler_flags;
 mod autoscaler_groups;
 mod devices;
 mod eviction_hold;
+mod expected_node;
 mod fit_query;
 mod handover_policy;
 mod input_context;
@@ -64,6 +65,7 @@ pub use devices::{
     SharedMapIter, SharedVec,
 };
 pub use eviction_hold::{EvictionHold, HoldState};
+pub use expected_node::ExpectedNode;
 pub use fit_query::{FitQuery, QueriedWorkload};
 pub use handover_policy::{HandoverPolicy, HandoverPolicySpec};
 pub use input_context::{InputContext, InputSource};

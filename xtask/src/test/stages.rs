@@ -340,13 +340,19 @@ pub(super) static STAGES: &[Stage] = &[
         "karpenter-launches",
         Tier::Release,
         800,
-        &["karpenter::launches::", "karpenter::leases::"],
+        &[
+            "karpenter::launches::",
+            "karpenter::leases::",
+            "karpenter::anti_affinity::",
+        ],
         [1, 3, 80],
     )
     .needs(&[Need::Karpenter])
     .subject(&[
         "crates/decide/src/handover/do_not_disrupt",
         "crates/decide/src/handover/churn",
+        "crates/cluster/src/live/capacity",
+        "tests/suites/karpenter/anti_affinity.rs",
         "tests/suites/karpenter/launches.rs",
         "tests/suites/karpenter/leases.rs",
     ]),

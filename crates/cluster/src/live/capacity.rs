@@ -1,16 +1,14 @@
 //! Live reads that show whether an unschedulable replacement can expect a node.
 
+mod anti_affinity;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use belay_core::taints::{
-    self, CLOUD_UNINITIALIZED, NETWORK_UNAVAILABLE, NOT_READY, UNREACHABLE, UNSCHEDULABLE,
-};
 use belay_decide::handover::plan::OutlookQuery;
-use belay_objects::{HandoverSpec, Node, NodeConstraint, Taint};
+use belay_objects::{ExpectedNode, Expression, HandoverSpec, Node, NodeConstraint};
 use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client};
@@ -20,28 +18,61 @@ use super::handover::unless_forbidden;
 use super::pinned::PodPlacement;
 use crate::apply::{ApplyError, with_timeout};
 use crate::client::{node_claims, nodes};
-use crate::project::node_claim::{is_launch_for, node_claim};
+use crate::project::node_claim::{Launch, node_claim};
 
-/// If more nodes are unavailable, one of them is assumed to be usable.
+/// The most nodes that one question reads. If it would need more, one of them is assumed to be usable.
 const MAX_NODES: usize = 20;
 
-/// The taints that a node loses when it returns or has started.
-const TRANSIENT_TAINTS: [&str; 5] = [
-    UNSCHEDULABLE,
-    NOT_READY,
-    UNREACHABLE,
-    NETWORK_UNAVAILABLE,
-    CLOUD_UNINITIALIZED,
-];
+/// The nodes that a replacement cannot use yet.
+#[derive(Clone, Debug, Default)]
+pub struct UpcomingNodes {
+    pub launches: Vec<Launch>,
+    /// The names of the nodes that are cordoned or not Ready, or have just returned.
+    pub unavailable: BTreeSet<Arc<str>>,
+}
 
-/// Returns whether Karpenter is launching a node for a replacement. This is for a caller that does not watch NodeClaims.
-pub async fn is_node_launching(
+/// What nodes and NodeClaims show about a replacement. The default is no evidence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Capacity {
+    pub(super) is_node_launching: bool,
+    pub(super) is_node_returning: bool,
+    /// Set if the pod's anti-affinity to its workload excludes every node and NodeClaim that it could otherwise use.
+    pub(super) exclusion: Option<Exclusion>,
+}
+
+/// What an autoscaler would have to add for a pod that its workload's other pods exclude.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exclusion {
+    NeedsNewNode,
+    /// A node in another zone, for example.
+    NeedsNewDomain,
+}
+
+/// What an unschedulable pod requires of a node.
+struct Needs {
+    spec: HandoverSpec,
+    /// For each topology key of its anti-affinity, a `NotIn` requirement with the domains of the workload's pods.
+    free_domains: Vec<Expression>,
+}
+
+impl Needs {
+    fn are_met_by(&self, node: &ExpectedNode) -> bool {
+        node.could_run(&self.spec)
+            && self
+                .free_domains
+                .iter()
+                .all(|domain| node.could_meet(domain))
+    }
+}
+
+/// Lists the nodes that Karpenter is launching. This is for a caller that does not watch NodeClaims.
+pub async fn list_launches(
     client: &Client,
     query: &OutlookQuery,
     now: Timestamp,
-) -> Result<bool, ApplyError> {
-    if query.unschedulable.is_empty() {
-        return Ok(false);
+) -> Result<Vec<Launch>, ApplyError> {
+    if query.replacement.is_none() {
+        return Ok(Vec::new());
     }
     let claims = match with_timeout(
         "the NodeClaims".to_owned(),
@@ -50,45 +81,111 @@ pub async fn is_node_launching(
     .await
     {
         // Karpenter is not installed.
-        Err(ApplyError::Gone { .. }) => return Ok(false),
+        Err(ApplyError::Gone { .. }) => return Ok(Vec::new()),
         listed => unless_forbidden(listed.map(|list| list.items))?,
     };
-    let mut launches = claims.iter().filter_map(|claim| node_claim(claim).launch);
-    Ok(launches.any(|launch| is_launch_for(&launch, query.needs_node_since, now)))
+    Ok(claims
+        .iter()
+        .filter_map(|claim| node_claim(claim, now).launch)
+        .collect())
 }
 
-/// Returns whether a replacement could use one of the `unavailable` nodes, other than the held pod's.
-pub async fn is_node_returning(
+/// Compares the workload's unschedulable pod, if it has one, with the upcoming and the existing nodes.
+pub(super) async fn capacity(
     client: &Client,
     namespace: &str,
     query: &OutlookQuery,
-    mut unavailable: BTreeSet<Arc<str>>,
-) -> Result<bool, ApplyError> {
-    unavailable.remove(&*query.node);
-    if query.unschedulable.is_empty() || unavailable.is_empty() {
-        return Ok(false);
+    upcoming: &UpcomingNodes,
+) -> Result<Capacity, ApplyError> {
+    let Some(name) = &query.replacement else {
+        return Ok(Capacity::default());
+    };
+    let pods = Api::<PodPlacement>::namespaced(client.clone(), namespace);
+    let pod = with_timeout(format!("Pod {namespace}/{name}"), pods.get(name)).await?;
+    let free_domains =
+        anti_affinity::free_domains(client, namespace, &pod, &query.own_nodes).await?;
+    let needs = Needs {
+        spec: pod.spec,
+        free_domains,
+    };
+
+    let usable: Vec<&Launch> = upcoming
+        .launches
+        .iter()
+        .filter(|launch| needs.are_met_by(&launch.node))
+        .collect();
+    let is_node_launching = usable
+        .iter()
+        .any(|launch| launch.can_be_for_pod(query.needs_node_since));
+
+    let is_excluded = !needs.free_domains.is_empty()
+        && usable.is_empty()
+        && !has_usable_node(client, &needs).await?;
+    if is_excluded {
+        return Ok(Capacity {
+            exclusion: Some(anti_affinity::exclusion(&needs.free_domains)),
+            ..Capacity::default()
+        });
     }
-    if unavailable.len() > MAX_NODES {
+
+    let is_node_returning =
+        is_node_returning(client, &needs, &query.node, &upcoming.unavailable).await?;
+    Ok(Capacity {
+        is_node_launching,
+        is_node_returning,
+        exclusion: None,
+    })
+}
+
+/// Returns whether the pod could use an existing node, even if that is full or unavailable now.
+async fn has_usable_node(client: &Client, needs: &Needs) -> Result<bool, ApplyError> {
+    let selected =
+        NodeConstraint::new(&needs.spec.node_selector, &needs.spec.affinity).label_selector();
+    let mut selector: Vec<String> = needs
+        .free_domains
+        .iter()
+        .map(|domain| format!("{} notin ({})", domain.key, domain.values.join(",")))
+        .collect();
+    if !selected.is_empty() {
+        selector.push(selected);
+    }
+    let params = ListParams::default()
+        .labels(&selector.join(","))
+        .limit(MAX_NODES as u32 + 1);
+
+    let list = async {
+        let listed = nodes(client).list(&params).await?;
+        listed
+            .iter()
+            .map(read::<Node>)
+            .collect::<kube::Result<Vec<_>>>()
+    };
+    let listed = with_timeout("the Nodes".to_owned(), list).await?;
+    Ok(listed.len() > MAX_NODES
+        || listed
+            .into_iter()
+            .any(|node| needs.are_met_by(&node.into())))
+}
+
+/// Returns whether the pod could use one of the `unavailable` nodes, other than the held pod's.
+async fn is_node_returning(
+    client: &Client,
+    needs: &Needs,
+    held_node: &str,
+    unavailable: &BTreeSet<Arc<str>>,
+) -> Result<bool, ApplyError> {
+    let names: Vec<&str> = unavailable
+        .iter()
+        .map(AsRef::as_ref)
+        .filter(|name| *name != held_node)
+        .collect();
+    if names.len() > MAX_NODES {
         return Ok(true);
     }
-    let pods = Api::<PodPlacement>::namespaced(client.clone(), namespace);
-    let pod = with_timeout(
-        format!("Pod {namespace}/{}", query.held_pod),
-        pods.get(&query.held_pod),
-    )
-    .await?;
-    for name in unavailable {
-        let get = async {
-            nodes(client)
-                .get_opt(&name)
-                .await?
-                .as_ref()
-                .map(read::<Node>)
-                .transpose()
-        };
-        if with_timeout(format!("Node {name}"), get)
+    for name in names {
+        if get_node(client, name)
             .await?
-            .is_some_and(|node| could_use(&pod.spec, &node))
+            .is_some_and(|node| needs.are_met_by(&node.into()))
         {
             return Ok(true);
         }
@@ -96,19 +193,10 @@ pub async fn is_node_returning(
     Ok(false)
 }
 
-/// Checks the pod's selectors and tolerations. The node's free capacity after its return is unknown.
-fn could_use(pod: &HandoverSpec, node: &Node) -> bool {
-    let is_harmless = |Taint { key, value, effect }: &Taint| {
-        let mut tolerations = pod.tolerations.iter();
-        effect == "PreferNoSchedule"
-            || TRANSIENT_TAINTS.contains(&key.as_str())
-            || tolerations.any(|it| {
-                taints::tolerates(
-                    [&it.key, &it.operator, &it.value, &it.effect],
-                    [key, value, effect],
-                )
-            })
+async fn get_node(client: &Client, name: &str) -> Result<Option<Node>, ApplyError> {
+    let get = async {
+        let node = nodes(client).get_opt(name).await?;
+        node.as_ref().map(read::<Node>).transpose()
     };
-    NodeConstraint::new(&pod.node_selector, &pod.affinity).matches(&node.metadata.labels)
-        && node.spec.taints.iter().all(is_harmless)
+    with_timeout(format!("Node {name}"), get).await
 }

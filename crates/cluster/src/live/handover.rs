@@ -12,6 +12,7 @@ use kube::api::ListParams;
 use kube::core::{PartialObjectMeta, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 
+use super::capacity::{Exclusion, UpcomingNodes, capacity};
 use crate::apply::{ApplyError, with_timeout};
 use crate::clock::Clock;
 use crate::project::removers::budget_selector;
@@ -21,7 +22,8 @@ const SUPPORTS_DETACH_LABEL: &str = "belay.dev/supports-detach";
 
 /// The Events with which Karpenter (`pkg/controllers/provisioning/scheduling/events.go`) and Cluster Autoscaler
 /// (`processors/status/eventing_scale_up_processor.go`) report that they add a node for a pod.
-const NODE_ADDED: [&str; 2] = ["Nominated", SCALE_UP];
+const NODE_ADDED: [&str; 2] = [NOMINATED, SCALE_UP];
+const NOMINATED: &str = "Nominated";
 const SCALE_UP: &str = "TriggeredScaleUp";
 
 /// The Event with which Cluster Autoscaler reports that it does not, for example after a scale-up has failed.
@@ -38,42 +40,55 @@ const PULLING: &str = "Pulling";
 const PULLED: &str = "Pulled";
 const PULL_ENDED: [&str; 3] = [PULLED, "Failed", "BackOff"];
 
-/// Reads the budgets and Events that can be a reason for a hold. `is_node_launching` is the evidence of NodeClaims.
+/// Reads the budgets, nodes and Events that can be a reason for a hold.
 pub async fn outlook(
     client: &Client,
     namespace: &str,
     query: &OutlookQuery,
-    is_node_launching: bool,
+    upcoming: &UpcomingNodes,
     now: Timestamp,
 ) -> Result<Outlook, ApplyError> {
     let budget_denies = unless_forbidden(budget_denies(client, namespace, query).await)?;
-    // One reason is enough, and listing Events is expensive.
-    if budget_denies {
-        return Ok(Outlook {
-            budget_denies,
-            is_node_being_added: is_node_launching,
-            ..Outlook::default()
-        });
-    }
-    progress(client, namespace, query, is_node_launching, now).await
+    read_outlook(client, namespace, query, upcoming, budget_denies, now).await
 }
 
-/// Like [`outlook`], but reads only the evidence that a replacement makes progress.
+/// Like [`outlook`], but reads no budgets.
 pub async fn progress(
     client: &Client,
     namespace: &str,
     query: &OutlookQuery,
-    is_node_launching: bool,
+    upcoming: &UpcomingNodes,
     now: Timestamp,
 ) -> Result<Outlook, ApplyError> {
+    read_outlook(client, namespace, query, upcoming, false, now).await
+}
+
+async fn read_outlook(
+    client: &Client,
+    namespace: &str,
+    query: &OutlookQuery,
+    upcoming: &UpcomingNodes,
+    budget_denies: bool,
+    now: Timestamp,
+) -> Result<Outlook, ApplyError> {
+    let capacity = unless_forbidden(capacity(client, namespace, query, upcoming).await)?;
     let mut outlook = Outlook {
-        is_node_being_added: is_node_launching,
+        is_node_being_added: capacity.is_node_launching,
+        is_node_returning: capacity.is_node_returning,
+        budget_denies,
         ..Outlook::default()
     };
-    if !is_node_launching && !query.unschedulable.is_empty() {
-        outlook.is_node_being_added =
-            unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
+    // One reason is enough, and listing Events is expensive.
+    if budget_denies && capacity.exclusion.is_none() {
+        return Ok(outlook);
     }
+
+    if !capacity.is_node_launching && !query.unschedulable.is_empty() {
+        let is_added = is_node_being_added(client, namespace, query, capacity.exclusion, now).await;
+        outlook.is_node_being_added = unless_forbidden(is_added)?;
+    }
+    outlook.is_excluded_by_own_pods = capacity.exclusion.is_some() && !outlook.is_node_being_added;
+
     let events = unless_forbidden(events_of(client, namespace, &query.creating).await)?;
     outlook.is_pulling_image = events.iter().any(|events| reports_pull(events, now));
     Ok(outlook)
@@ -118,9 +133,17 @@ async fn is_node_being_added(
     client: &Client,
     namespace: &str,
     query: &OutlookQuery,
+    exclusion: Option<Exclusion>,
     now: Timestamp,
 ) -> Result<bool, ApplyError> {
-    let events = events_of(client, namespace, &query.unschedulable).await?;
+    let needs_new_domain = exclusion == Some(Exclusion::NeedsNewDomain);
+    let mut events = events_of(client, namespace, &query.unschedulable).await?;
+    if needs_new_domain {
+        // Karpenter expects the held pod to leave, so it can nominate a node in that pod's domain.
+        for events in &mut events {
+            events.retain(|event| event.reason.as_deref() != Some(NOMINATED));
+        }
+    }
     if let Some(is_added) = events
         .iter()
         .filter_map(|events| reports_new_node(events))
@@ -128,7 +151,12 @@ async fn is_node_being_added(
     {
         return Ok(is_added);
     }
-    // Cluster Autoscaler emits no Event for a pod that fits on a node that it is adding for another pod.
+
+    // Cluster Autoscaler emits no Event for a pod that fits on a node that it is adding for another pod. Nothing shows
+    // that such a node is in a new domain.
+    if needs_new_domain {
+        return Ok(false);
+    }
     let (events, params) = (
         Api::<Event>::all(client.clone()),
         ListParams::default().fields(&format!("reason={SCALE_UP}")),

@@ -4,8 +4,10 @@
 mod tests;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use belay_decide::view::STALL_WAIT;
+use belay_objects::{ExpectedNode, TemplateSpec};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -26,10 +28,25 @@ const NOT_EVALUATED: &str = "AwaitingReconciliation";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeClaim {
     pub name: Box<str>,
-    /// From when until when a pending pod can expect this node. `None` if the launch failed or the NodeClaim is being
-    /// deleted.
-    pub launch: Option<Range<Timestamp>>,
+    /// `None` if the launch has ended or failed, or the NodeClaim is being deleted.
+    pub launch: Option<Launch>,
     pub termination: Option<Termination>,
+}
+
+/// A node that Karpenter is launching, or has just initialized.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Launch {
+    /// From when until when a pending pod can expect the node.
+    pub period: Range<Timestamp>,
+    pub node: Arc<ExpectedNode>,
+}
+
+impl Launch {
+    /// Returns whether the launch can be a reaction to a pod. Karpenter reacts within seconds, so a much later launch is
+    /// for other pods.
+    pub(crate) fn can_be_for_pod(&self, needs_node_since: Timestamp) -> bool {
+        self.period.start.duration_since(needs_node_since) <= STALL_WAIT
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -42,24 +59,27 @@ struct Condition {
 }
 
 /// Projects a NodeClaim.
-pub fn node_claim(claim: &DynamicObject) -> NodeClaim {
+pub fn node_claim(claim: &DynamicObject, now: Timestamp) -> NodeClaim {
     NodeClaim {
         name: claim.name_any().into(),
-        launch: claim
-            .creation_timestamp()
-            .zip(launching_until(claim))
-            .map(|(created, until)| created.0..until),
+        launch: launch(claim, now),
         termination: termination::node_claim(claim),
     }
 }
 
-/// Returns whether a launch can be for a pod. Karpenter reacts within seconds, so a much later launch is for other pods.
-pub(crate) fn is_launch_for(
-    launch: &Range<Timestamp>,
-    needed_since: Timestamp,
-    now: Timestamp,
-) -> bool {
-    now < launch.end && launch.start.duration_since(needed_since) <= STALL_WAIT
+fn launch(claim: &DynamicObject, now: Timestamp) -> Option<Launch> {
+    let period = claim.creation_timestamp()?.0..launching_until(claim)?;
+    // Most NodeClaims have long been initialized, and their labels would fill the cache.
+    if now >= period.end {
+        return None;
+    }
+
+    let spec = Option::<TemplateSpec>::deserialize(&claim.data["spec"]).ok()?;
+    let node = ExpectedNode::launching(claim.labels().clone(), spec.unwrap_or_default());
+    Some(Launch {
+        period,
+        node: Arc::new(node),
+    })
 }
 
 fn launching_until(claim: &DynamicObject) -> Option<Timestamp> {

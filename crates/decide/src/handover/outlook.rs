@@ -1,6 +1,6 @@
 //! Requests the facts about a hold that are not part of the cached workload.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 
 use super::plan::{Input, OutlookQuery, Plan};
 use super::progress::later;
@@ -31,16 +31,25 @@ pub(super) fn request(
             .map(|pod| pod.uid.to_string())
             .collect()
     };
-    let unschedulable = workload.active_pods().filter(|pod| pod.unschedulable);
+    let replacement = workload
+        .active_pods()
+        .filter(|pod| pod.unschedulable)
+        .max_by_key(|pod| (pod.created_at, &pod.name));
+    let own_nodes = workload
+        .active_pods()
+        .chain([victim])
+        .filter_map(|pod| pod.node.as_deref());
     plan.needs_outlook = Some(OutlookQuery {
         held_pod: victim.name.to_string(),
         is_ready: victim.ready_since.is_some(),
         node: hold.spec.victim_node.clone(),
         requested_at: hold.spec.requested_at,
         unschedulable: uids(|pod| pod.node.is_none() && pod.unschedulable),
-        needs_node_since: unschedulable
-            .map(|pod| pod.created_at)
-            .fold(hold.spec.requested_at, Timestamp::max),
+        replacement: replacement.map(|pod| pod.name.to_string()),
+        needs_node_since: replacement.map_or(hold.spec.requested_at, |pod| {
+            pod.created_at.max(hold.spec.requested_at)
+        }),
+        own_nodes: own_nodes.map(str::to_owned).collect(),
         creating: uids(|pod| pod.node.is_some() && pod.phase == PodPhase::Pending),
         surge_replicas: scale::surge_replicas(workload),
     });

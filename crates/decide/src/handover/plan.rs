@@ -96,8 +96,12 @@ pub struct OutlookQuery {
     pub requested_at: Timestamp,
     /// The UIDs of the workload's unschedulable pods.
     pub unschedulable: BTreeSet<String>,
-    /// When the newest of them was created, or the eviction was requested if that is later.
+    /// The name of the newest of them, which shows what the workload requires of a node.
+    pub replacement: Option<String>,
+    /// When that pod was created, or the eviction was requested if that is later.
     pub needs_node_since: Timestamp,
+    /// The nodes of the workload's pods that are not terminating, including the held pod's.
+    pub own_nodes: BTreeSet<String>,
     /// The UIDs of the workload's pods that have a node, but are still Pending.
     pub creating: BTreeSet<String>,
     /// The replicas that a Scale handover has added. They use up the budgets until the hold ends.
@@ -112,6 +116,8 @@ pub struct Outlook {
     pub is_node_being_added: bool,
     /// Another node that a replacement pod could use is cordoned or not Ready, or has just returned.
     pub is_node_returning: bool,
+    /// A replacement's anti-affinity to the workload's pods excludes every node, and every node that is being added.
+    pub is_excluded_by_own_pods: bool,
     /// A kubelet is pulling an image for a replacement pod, or has just pulled one.
     pub is_pulling_image: bool,
     /// A PodDisruptionBudget denies the held pod's eviction, and would without the surge replicas.

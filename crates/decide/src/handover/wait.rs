@@ -44,16 +44,27 @@ pub struct Evidence {
     pub is_neighbor_stranded: bool,
     /// The scheduler has rejected the replacement, or a scheduling gate holds it.
     pub is_unschedulable: bool,
-    /// A node is launching, or another node that the replacement could use is cordoned or not Ready.
+    /// A node that the replacement could use is launching, or is cordoned or not Ready.
     pub expects_capacity: bool,
+    /// The replacement's anti-affinity to the workload's pods excludes every node, and no autoscaler adds another one.
+    pub is_excluded_by_own_pods: bool,
     /// The policy's `readinessDeadlineSeconds`. A value above the default asks for a long wait.
     pub deadline_seconds: u32,
+}
+
+impl Evidence {
+    /// Returns whether the replacement can get a node only after a pod of its workload has been evicted.
+    fn blocks_itself(&self) -> bool {
+        self.is_unschedulable && self.is_excluded_by_own_pods
+    }
 }
 
 /// Returns why a hold continues, or `None` if it must be released.
 pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     // Even the last pod is released after a rejection, because its eviction can be what frees the quota.
     let can_help = !evidence.is_rejected;
+    // Another pod of the workload can still make progress, and then takes over from the held pod.
+    let blocks_itself = evidence.blocks_itself();
     let can_start = !evidence.is_unschedulable
         || evidence.expects_capacity
         || evidence.deadline_seconds > DEFAULT_READINESS_DEADLINE_SECONDS;
@@ -64,8 +75,14 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     let reasons = [
         (WaitReason::Progress, can_help && evidence.makes_progress),
         (WaitReason::Policy, evidence.policy_waits),
-        (WaitReason::Budget, can_help && evidence.budget_denies),
-        (WaitReason::LastPod, can_help && protects_last_pod),
+        (
+            WaitReason::Budget,
+            can_help && !blocks_itself && evidence.budget_denies,
+        ),
+        (
+            WaitReason::LastPod,
+            can_help && !blocks_itself && protects_last_pod,
+        ),
     ];
     reasons
         .into_iter()
@@ -97,6 +114,7 @@ impl Handover<'_> {
             is_neighbor_stranded: outlook.is_neighbor_stranded(now),
             is_unschedulable: self.is_replacement_unschedulable(),
             expects_capacity: outlook.is_node_being_added || outlook.is_node_returning,
+            is_excluded_by_own_pods: outlook.is_excluded_by_own_pods,
             deadline_seconds: self.settings.readiness_deadline_seconds,
         }
     }
@@ -278,7 +296,9 @@ fn is_released(input: &Input<'_>, plan: &Plan, pod: &PodView) -> bool {
 
 /// Explains why a hold has no reason. What the hold was waiting for follows this text.
 fn describe_stall(evidence: Evidence) -> &'static str {
-    if !evidence.is_last_pod {
+    if evidence.blocks_itself() {
+        "the handover made no progress, because the workload's own pod anti-affinity excludes every node; to wait anyway, set onBlocked: Wait"
+    } else if !evidence.is_last_pod {
         "the handover made no progress, and other pods are available"
     } else if evidence.has_replacement_started {
         "the replacement pod did not become ready in time, and may be waiting for this pod; if it starts slowly, add a \

@@ -3,7 +3,7 @@
 
 use belay_decide::handover::wait::{self, Evidence, REJECTED_WAIT, STALL_WAIT, WaitReason};
 use belay_decide::order::{Activity, Cause, Group, Neighbor};
-use belay_simulate::drain::PodIndex;
+use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::eviction::Denial;
@@ -99,6 +99,9 @@ impl Run<'_> {
             is_last_pod: self.is_last_pod(pod),
             is_unschedulable: self.replica(pod).is_surge_unschedulable,
             expects_capacity: !makes_progress && self.matches_cordoned_node(pod),
+            is_excluded_by_own_pods: !makes_progress
+                && self.state.has_self_anti_affinity(pod)
+                && self.usable_nodes(pod).is_empty(),
             deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
             has_replacement_started: matches!(
                 self.denied.get(pod),
@@ -117,10 +120,30 @@ impl Run<'_> {
     }
 
     fn matches_cordoned_node(&self, pod: PodIndex) -> bool {
-        let mut nodes = self.state.matching_nodes(pod).into_iter();
+        let mut nodes = self.usable_nodes(pod).into_iter();
         nodes.any(|node| {
             self.state.is_cordoned(node) && self.replica(pod).stage != Stage::Bound(node)
         })
+    }
+
+    /// Returns the nodes that the pod's replacement could use if they were uncordoned and had capacity.
+    fn usable_nodes(&self, pod: PodIndex) -> Vec<NodeIndex> {
+        if !self.state.has_self_anti_affinity(pod) {
+            return self.state.matching_nodes(pod, &[]);
+        }
+
+        let mut own_nodes = Vec::new();
+        for &member in self.inventory.members(self.inventory.pod(pod).workload) {
+            if let Stage::Bound(node) = self.replica(member).stage
+                && !self.terminating.contains(&(member, node))
+            {
+                own_nodes.push(node);
+            }
+            if let Some(Denial::Handover { surge, .. }) = self.denied.get(member) {
+                own_nodes.extend(surge);
+            }
+        }
+        self.state.matching_nodes(pod, &own_nodes)
     }
 
     fn progresses_until(&self, pod: PodIndex) -> u64 {

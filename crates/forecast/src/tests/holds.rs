@@ -372,3 +372,77 @@ fn fix_proposes_no_deadline_below_the_startup() {
         );
     }
 }
+
+#[test]
+fn only_the_policy_keeps_a_hold_whose_own_pods_exclude_every_node() {
+    struct Case {
+        name: &'static str,
+        /// The nodes of the pods. `n1` and `n2` share a zone.
+        pods: &'static [usize],
+        drained: &'static [&'static str],
+        handover: Handover,
+        evicted: u64,
+    }
+    let raised = Handover {
+        limit_seconds: 900,
+        ..SCALE
+    };
+    let waiting = Handover {
+        ends_if_blocked: false,
+        ..SCALE
+    };
+    let cases = [
+        Case {
+            name: "a pod in each zone",
+            pods: &[1, 3],
+            drained: &["n1"],
+            handover: SCALE,
+            evicted: 30,
+        },
+        Case {
+            name: "onBlocked",
+            pods: &[1, 3],
+            drained: &["n1"],
+            handover: waiting,
+            evicted: 600,
+        },
+        Case {
+            name: "cordoned node in the own zone",
+            pods: &[1],
+            drained: &["n1", "n2"],
+            handover: SCALE,
+            evicted: 60,
+        },
+        Case {
+            name: "raised deadline",
+            pods: &[1],
+            drained: &["n1"],
+            handover: raised,
+            evicted: 60,
+        },
+        Case {
+            name: "cordoned node in a free zone",
+            pods: &[1],
+            drained: &["n1", "n3"],
+            handover: SCALE,
+            evicted: 600,
+        },
+    ];
+    let term = json!({"topologyKey": belay_core::labels::ZONE, "labelSelector": {"matchLabels": {"app": "web"}}});
+    let apart = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}});
+    for Case {
+        name,
+        pods,
+        drained,
+        handover,
+        evicted,
+    } in cases
+    {
+        let has_second_zone = pods.contains(&3) || drained.contains(&"n3");
+        let nodes = if has_second_zone { 3 } else { 2 };
+        let cluster = Cluster::new(nodes).with_spec(WorkloadKind::Deployment, "web", pods, &apart);
+
+        let forecast = protect(cluster, handover).drain(drained);
+        assert_eq!(rows(&forecast)[0].1, Some(evicted), "{name}");
+    }
+}

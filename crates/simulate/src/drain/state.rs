@@ -279,10 +279,20 @@ impl<'a> State<'a> {
         self.scale_up
     }
 
-    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned.
-    pub fn matching_nodes(&self, pod: PodIndex) -> Vec<NodeIndex> {
+    /// Returns whether the pod has a required anti-affinity to its replicas.
+    pub fn has_self_anti_affinity(&self, pod: PodIndex) -> bool {
+        self.placer.self_anti_affinities(pod.id()).next().is_some()
+    }
+
+    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned. Omits the domains
+    /// that the pod's replicas on `own_nodes` close to it.
+    pub fn matching_nodes(&self, pod: PodIndex, own_nodes: &[NodeIndex]) -> Vec<NodeIndex> {
+        let own_nodes: Vec<NodeId> = own_nodes
+            .iter()
+            .filter_map(|node| self.existing(*node))
+            .collect();
         self.placer
-            .matching_nodes(pod.id())
+            .matching_nodes(pod.id(), &own_nodes)
             .iter()
             .map(NodeIndex::from_id)
             .collect()

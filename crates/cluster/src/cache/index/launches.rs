@@ -1,26 +1,26 @@
 //! The nodes that Karpenter is launching. Its `Nominated` Events are rate-limited, so only NodeClaims show all of them.
 
 use std::collections::HashMap;
-use std::ops::Range;
 
 use jiff::Timestamp;
 
 use super::Index;
 use super::terminations::{TerminationSink, TerminationSource};
-use crate::project::node_claim::{NodeClaim, is_launch_for};
+use crate::project::node_claim::{Launch, NodeClaim};
 use crate::watch::Sink;
 
-/// The start and end of each launch, by the name of its NodeClaim.
-pub(super) type Launches = HashMap<Box<str>, Range<Timestamp>>;
+/// The launches, by the name of their NodeClaim.
+pub(super) type Launches = HashMap<Box<str>, Launch>;
 
 impl Index {
-    /// Returns whether Karpenter is launching a node that can be for a pod, or has just initialized one.
-    pub fn is_node_launching(&self, needed_since: Timestamp, now: Timestamp) -> bool {
-        self.state
-            .read()
-            .launches
-            .values()
-            .any(|launch| is_launch_for(launch, needed_since, now))
+    /// Returns the nodes that Karpenter is launching, or has just initialized.
+    pub fn launches(&self, now: Timestamp) -> Vec<Launch> {
+        let state = self.state.read();
+        let launches = state.launches.values();
+        launches
+            .filter(|launch| now < launch.period.end)
+            .cloned()
+            .collect()
     }
 }
 
@@ -36,7 +36,7 @@ impl NodeClaimSink {
         }
     }
 
-    fn set_launch(&self, name: Box<str>, launch: Option<Range<Timestamp>>) {
+    fn set_launch(&self, name: Box<str>, launch: Option<Launch>) {
         self.0.change(|state, _| match launch {
             Some(launch) => state.launches.insert(name, launch),
             None => state.launches.remove(&name),

@@ -35,9 +35,12 @@ fn node_is_launching_until_it_is_initialized_fails_or_times_out() {
     for (conditions, deleted_at, expected) in table {
         let claim = json!({"status": {"conditions": conditions},
             "metadata": {"name": "c", "creationTimestamp": "2026-01-01T10:00:00Z", "deletionTimestamp": deleted_at}});
-        let until = node_claim(&serde_json::from_value(claim).unwrap())
-            .launch
-            .map(|launch| launch.end);
+        let until = node_claim(
+            &serde_json::from_value(claim).unwrap(),
+            "2026-01-01T10:02:00Z".parse().unwrap(),
+        )
+        .launch
+        .map(|launch| launch.period.end);
         assert_eq!(
             until.map(|until| until.to_string()).as_deref(),
             expected,

@@ -10,6 +10,7 @@ use crate::view::{Gate, PodPhase, Starting, Startup, Strategy};
 const NO_HELP: Outlook = Outlook {
     is_node_being_added: false,
     is_node_returning: false,
+    is_excluded_by_own_pods: false,
     is_pulling_image: false,
     budget_denies: false,
     stranded_since: None,
@@ -349,6 +350,82 @@ fn hold_lasts_as_long_as_its_reason() {
     for (name, replicas, change, expected) in table {
         assert_eq!(end_of_hold(replicas, change), expected, "{name}");
     }
+}
+
+#[test]
+fn only_the_policy_keeps_a_hold_whose_own_pods_exclude_every_node() {
+    struct Case {
+        name: &'static str,
+        replicas: i32,
+        change: Change,
+        end: (i64, WaitReason),
+    }
+    fn excluded(scene: &mut Scene, outlook: &mut Outlook) {
+        unscheduled(scene, false);
+        outlook.is_excluded_by_own_pods = true;
+    }
+    let cases = [
+        Case {
+            name: "two replicas",
+            replicas: 2,
+            change: excluded,
+            end: (30, WaitReason::Progress),
+        },
+        Case {
+            name: "closed budget",
+            replicas: 2,
+            change: |scene, outlook| {
+                excluded(scene, outlook);
+                outlook.budget_denies = true;
+            },
+            end: (30, WaitReason::Progress),
+        },
+        Case {
+            name: "last pod with a raised timeout",
+            replicas: 1,
+            change: |scene, outlook| {
+                excluded(scene, outlook);
+                scene.settings().readiness_deadline_seconds = 601;
+            },
+            end: (60, WaitReason::Progress),
+        },
+        Case {
+            name: "onBlocked",
+            replicas: 2,
+            change: |scene, outlook| {
+                excluded(scene, outlook);
+                scene.settings().on_blocked = OnBlocked::Wait;
+            },
+            end: (600, WaitReason::Policy),
+        },
+    ];
+    for Case {
+        name,
+        replicas,
+        change,
+        end,
+    } in cases
+    {
+        assert_eq!(end_of_hold(replicas, change), end, "{name}");
+    }
+}
+
+#[test]
+fn outlook_is_read_for_the_replacement_and_its_release_names_the_anti_affinity() {
+    let mut scene = unschedulable(1).with(|scene| scene.now = after(60));
+    let query = scene.plan().needs_outlook.unwrap();
+    assert_eq!(query.replacement.as_deref(), Some("new-0"));
+    assert_eq!(query.own_nodes, [query.node].into());
+
+    scene.settle_with(
+        None,
+        Some(Outlook {
+            is_excluded_by_own_pods: true,
+            ..NO_HELP
+        }),
+    );
+    let message = &scene.holds[0].status.message;
+    assert!(message.contains("own pod anti-affinity"), "{message}");
 }
 
 #[test]

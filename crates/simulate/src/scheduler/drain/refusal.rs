@@ -6,7 +6,7 @@ use belay_plan_types::Reason;
 
 use super::Placer;
 use super::occupancy::Origin;
-use crate::ids::{NodeId, PodId};
+use crate::ids::{GroupId, NodeId, PodId};
 use crate::model::Resource;
 use crate::node_set::NodeSet;
 use crate::scheduler::filters::{Cycle, DeviceSearch, Filter};
@@ -79,11 +79,32 @@ impl Placer<'_> {
         clauses.join("; ")
     }
 
-    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned.
-    pub(crate) fn matching_nodes(&self, pod: PodId) -> NodeSet {
+    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned. Omits the domains
+    /// that the pod's replicas on `own_nodes` close to it.
+    pub(crate) fn matching_nodes(&self, pod: PodId, own_nodes: &[NodeId]) -> NodeSet {
         let mut nodes = self.scheduler.state.present().clone();
         nodes.intersect_with(&self.scheduler.state.levels().required(pod).open);
+
+        for group in self.self_anti_affinities(pod) {
+            let domains = self.cluster.topology.domains_of(group);
+            for node in own_nodes
+                .iter()
+                .filter(|node| domains.labeled.contains(**node))
+            {
+                domains.subtract(&mut nodes, domains.node_values[*node]);
+            }
+        }
         nodes
+    }
+
+    /// Returns the groups of the pod's required anti-affinities that select the pod itself.
+    pub(crate) fn self_anti_affinities(&self, pod: PodId) -> impl Iterator<Item = GroupId> {
+        let rules = self.cluster.topology.rules_of(&self.cluster.pods[pod]);
+        rules
+            .anti_affinity
+            .iter()
+            .copied()
+            .filter(|group| rules.counted_in.contains(group))
     }
 
     /// Classifies why no uncordoned node accepts a pod.

@@ -7,7 +7,7 @@ use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;
-use crate::project::node_claim::NodeClaim;
+use crate::project::node_claim::{Launch, NodeClaim};
 use crate::project::termination::Termination;
 
 const START: Timestamp = Timestamp::UNIX_EPOCH;
@@ -305,17 +305,16 @@ fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
     let index = Index::default();
     let claim = |until: Option<i64>| NodeClaim {
         name: "c".into(),
-        launch: until.map(|until| START..later(until)),
+        launch: until.map(|until| Launch {
+            period: START..later(until),
+            node: Arc::default(),
+        }),
         termination: None,
     };
-    let launching = || [59, 60].map(|seconds| index.is_node_launching(START, later(seconds)));
+    let launching = || [59, 60].map(|seconds| !index.launches(later(seconds)).is_empty());
     let mut sink = NodeClaimSink(index.clone());
     sink.replace(vec![claim(Some(900))]);
     assert_eq!(launching(), [true, true]);
-    assert!(
-        !index.is_node_launching(later(-61), START),
-        "the launch started too late to be for the pod"
-    );
     sink.apply(claim(Some(60)));
     assert_eq!(launching(), [true, false]);
     sink.apply(claim(None));

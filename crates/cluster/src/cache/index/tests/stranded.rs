@@ -53,6 +53,8 @@ fn only_the_replacement_of_a_pod_from_the_same_node_is_stranded() {
             node: "a".into(),
             requested_at: at(101),
             unschedulable: [uid("pod", "web-7d9f-y", 1)].into(),
+            replacement: None,
+            own_nodes: BTreeSet::new(),
             needs_node_since: at(101),
             creating: BTreeSet::new(),
             surge_replicas: 0,

@@ -1,0 +1,74 @@
+//! Finds the topology domains that a workload's own pods close to its replacement.
+
+use std::collections::BTreeSet;
+
+use belay_core::labels::HOSTNAME;
+use belay_objects::{Expression, LabelSelector, PodTerm};
+use kube::{Client, ResourceExt as _};
+
+use super::{Exclusion, MAX_NODES, get_node};
+use crate::apply::ApplyError;
+use crate::live::pinned::PodPlacement;
+
+/// Returns a `NotIn` requirement for each required anti-affinity of the pod to the workload's pods on `own_nodes`.
+pub(super) async fn free_domains(
+    client: &Client,
+    namespace: &str,
+    pod: &PodPlacement,
+    own_nodes: &BTreeSet<String>,
+) -> Result<Vec<Expression>, ApplyError> {
+    let terms = pod.spec.affinity.pod_anti_affinity.required.iter();
+    let keys: BTreeSet<&String> = terms
+        .filter(|term| selects_own_pods(term, namespace, pod))
+        .map(|term| &term.topology_key)
+        .collect();
+    if keys.is_empty() || own_nodes.len() > MAX_NODES {
+        return Ok(Vec::new());
+    }
+
+    let mut node_labels = Vec::new();
+    for name in own_nodes {
+        node_labels.extend(
+            get_node(client, name)
+                .await?
+                .map(|node| node.metadata.labels),
+        );
+    }
+
+    let requirements = keys.into_iter().map(|key| Expression {
+        key: key.clone(),
+        operator: "NotIn".to_owned(),
+        values: node_labels
+            .iter()
+            .filter_map(|labels| labels.get(key).cloned())
+            .collect(),
+    });
+    Ok(requirements
+        .filter(|requirement| !requirement.values.is_empty())
+        .collect())
+}
+
+/// Returns what would resolve the exclusion. Every new node has a new hostname.
+pub(super) fn exclusion(free_domains: &[Expression]) -> Exclusion {
+    if free_domains.iter().all(|domain| domain.key == HOSTNAME) {
+        Exclusion::NeedsNewNode
+    } else {
+        Exclusion::NeedsNewDomain
+    }
+}
+
+fn selects_own_pods(term: &PodTerm, namespace: &str, pod: &PodPlacement) -> bool {
+    let includes_namespace = match &term.namespace_selector {
+        None if term.namespaces.is_empty() => true,
+        Some(selector) if *selector == LabelSelector::default() => true,
+        _ => term.namespaces.iter().any(|listed| listed == namespace),
+    };
+    // These fields can omit the held pod, for example by its `pod-template-hash`.
+    let is_narrowed = !term.match_label_keys.is_empty() || !term.mismatch_label_keys.is_empty();
+    let selects_pod = term
+        .label_selector
+        .as_ref()
+        .is_some_and(|selector| selector.matches(pod.labels()));
+
+    includes_namespace && !is_narrowed && selects_pod
+}

@@ -1,0 +1,141 @@
+//! Decides whether a pod could run on a node once that has launched or returned. Its free capacity is unknown until then.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use belay_core::taints::{
+    self, CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED, NETWORK_UNAVAILABLE, NOT_READY, UNREACHABLE,
+    UNSCHEDULABLE,
+};
+
+use crate::karpenter::{Requirement, TemplateSpec};
+use crate::node::{Node, Taint};
+use crate::pod_affinity::{Expression, NodeTerm};
+use crate::workload::HandoverSpec;
+
+/// The taints that a node loses when it returns or has started.
+const TRANSIENT_TAINTS: [&str; 6] = [
+    UNSCHEDULABLE,
+    NOT_READY,
+    UNREACHABLE,
+    NETWORK_UNAVAILABLE,
+    CLOUD_UNINITIALIZED,
+    KARPENTER_UNREGISTERED,
+];
+
+/// What is known about the labels and taints of a Node, or of a NodeClaim's node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ExpectedNode {
+    /// `None` for a NodeClaim.
+    name: Option<String>,
+    labels: BTreeMap<String, String>,
+    /// Limits on the labels that the cloud provider has yet to choose.
+    requirements: Vec<Requirement>,
+    taints: Vec<Taint>,
+}
+
+impl From<Node> for ExpectedNode {
+    fn from(node: Node) -> Self {
+        Self {
+            name: Some(node.metadata.name),
+            labels: node.metadata.labels,
+            requirements: Vec::new(),
+            taints: node.spec.taints,
+        }
+    }
+}
+
+impl ExpectedNode {
+    /// Describes the node of a NodeClaim. Its startup taints are omitted, because the node loses them.
+    pub fn launching(labels: BTreeMap<String, String>, spec: TemplateSpec) -> Self {
+        Self {
+            name: None,
+            labels,
+            requirements: spec.requirements,
+            taints: spec.taints,
+        }
+    }
+
+    /// Checks the pod's node selector, required node affinity and tolerations.
+    pub fn could_run(&self, pod: &HandoverSpec) -> bool {
+        let is_selected = pod.node_selector.iter().all(|(key, value)| {
+            self.could_meet(&Expression {
+                key: key.clone(),
+                operator: "In".to_owned(),
+                values: vec![value.clone()],
+            })
+        });
+        let affinity = pod.affinity.node_affinity.required.as_ref();
+        let has_affinity = affinity.is_none_or(|it| {
+            it.node_selector_terms
+                .iter()
+                .any(|term| self.could_match(term))
+        });
+
+        is_selected && has_affinity && self.taints.iter().all(|taint| is_harmless(taint, pod))
+    }
+
+    /// Returns whether the node's labels meet a requirement, or can still be chosen to meet it.
+    pub fn could_meet(&self, expression: &Expression) -> bool {
+        let key = &expression.key;
+        if let Some(value) = self.labels.get(key) {
+            return is_met(expression, Some(value));
+        }
+
+        let requirement = self
+            .requirements
+            .iter()
+            .find(|requirement| requirement.key == *key);
+        match requirement.map(|it| (it.operator.as_str(), &it.values)) {
+            Some(("In", values)) => values.iter().any(|value| is_met(expression, Some(value))),
+            Some(("DoesNotExist", _)) => is_met(expression, None),
+            Some(_) => true,
+            // A NodeClaim has only the current names of the deprecated labels (`apis/v1/labels.go`, `NormalizedLabels`).
+            None if self.name.is_none() && key.contains("beta.kubernetes.io/") => true,
+            None => is_met(expression, None),
+        }
+    }
+
+    fn could_match(&self, term: &NodeTerm) -> bool {
+        term.match_expressions
+            .iter()
+            .all(|label| self.could_meet(label))
+            && term
+                .match_fields
+                .iter()
+                .all(|field| is_met(field, self.name.as_deref()))
+    }
+}
+
+fn is_met(expression: &Expression, value: Option<&str>) -> bool {
+    let is_listed = expression
+        .values
+        .iter()
+        .any(|listed| Some(listed.as_str()) == value);
+    let number = value.and_then(|value| value.parse::<i64>().ok());
+    let bound = expression
+        .values
+        .first()
+        .and_then(|bound| bound.parse::<i64>().ok());
+    match (expression.operator.as_str(), number.zip(bound)) {
+        ("In", _) => is_listed,
+        ("NotIn", _) => !is_listed,
+        ("Exists", _) => value.is_some(),
+        ("DoesNotExist", _) => value.is_none(),
+        ("Gt", Some((number, bound))) => number > bound,
+        ("Lt", Some((number, bound))) => number < bound,
+        _ => false,
+    }
+}
+
+fn is_harmless(Taint { key, value, effect }: &Taint, pod: &HandoverSpec) -> bool {
+    let is_tolerated = pod.tolerations.iter().any(|it| {
+        taints::tolerates(
+            [&it.key, &it.operator, &it.value, &it.effect],
+            [key, value, effect],
+        )
+    });
+    is_tolerated || effect == "PreferNoSchedule" || TRANSIENT_TAINTS.contains(&key.as_str())
+}
