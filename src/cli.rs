@@ -12,6 +12,7 @@ mod forecast;
 mod input;
 mod invocation;
 mod logging;
+mod node_templates;
 mod output;
 mod plan;
 mod probe;

@@ -19,6 +19,7 @@ use clap::{Args, ValueHint};
 use self::pod_arg::PodArg;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
+use super::node_templates::NodeTemplateArgs;
 use super::output::{OutputArgs, write_err};
 use super::{LogArgs, UsageError};
 
@@ -65,6 +66,8 @@ pub(super) struct FitArgs {
     #[command(flatten)]
     input: InputArgs,
     #[command(flatten)]
+    node_templates: NodeTemplateArgs,
+    #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -79,7 +82,7 @@ pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
 }
 
 impl FitArgs {
-    async fn compute_report(&self) -> anyhow::Result<FitReport> {
+    pub(super) async fn compute_report(&self) -> anyhow::Result<FitReport> {
         // The shell expands `-f *.yaml` to `-f a.yaml b.yaml`.
         let is_manifest =
             |arg: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(arg));
@@ -96,6 +99,9 @@ impl FitArgs {
             )
             .into());
         }
+        let saved_nodes = self
+            .node_templates
+            .load(&self.input, sources.contains(&Source::Stdin))?;
         let checks_pending_pods = pods.is_empty() && sources.is_empty();
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
@@ -136,6 +142,7 @@ impl FitArgs {
                 &mut on_object,
             )
             .await?;
+        input.builder.set_saved_nodes(saved_nodes);
         named.extend(pod_args.into_iter().flat_map(PodArg::into_pods));
         if checks_one_namespace && named.is_empty() {
             write_err(format!(

@@ -39,7 +39,7 @@ pub(super) struct InputArgs {
     instance_types: Option<PathBuf>,
     /// Node label that identifies the node group of nodes that Karpenter does not manage.
     #[arg(long, value_name = "KEY", help_heading = "Input")]
-    group_label: Option<String>,
+    pub(super) group_label: Option<String>,
     /// How to treat the scheduling preferences of pods, like Karpenter's PREFERENCE_POLICY. Defaults to
     /// consolidation.preferences for the plan command, then to the setting of Karpenter's pod, then to Respect.
     #[arg(long, value_name = "POLICY", help_heading = "Input")]

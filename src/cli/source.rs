@@ -36,6 +36,18 @@ pub(super) fn print_warnings(info: &InputInfo) {
         .for_each(|warning| super::output::write_err(&warning.message));
 }
 
+/// Returns the name by which a report refers to an input.
+pub(super) fn file_name(path: &Path) -> String {
+    match Source::from(path.to_owned()) {
+        Source::Stdin => "standard input".to_owned(),
+        Source::Path(_) => path
+            .file_name()
+            .unwrap_or(path.as_os_str())
+            .to_string_lossy()
+            .into_owned(),
+    }
+}
+
 impl SourceArgs {
     /// Reads the `--from` files, or the live cluster if there are none. The caller must report the input's warnings.
     pub(super) async fn read(
@@ -121,15 +133,8 @@ impl SourceArgs {
     }
 
     fn file_names(&self) -> String {
-        let name = |path: &PathBuf| match Source::from(path.clone()) {
-            Source::Stdin => "standard input".to_owned(),
-            Source::Path(_) => path
-                .file_name()
-                .unwrap_or(path.as_os_str())
-                .to_string_lossy()
-                .into_owned(),
-        };
-        abbreviated_list(&self.from.iter().map(name).collect::<Vec<_>>())
+        let names: Vec<String> = self.from.iter().map(|path| file_name(path)).collect();
+        abbreviated_list(&names)
     }
 
     /// Returns whether the input is the live cluster.

@@ -4,12 +4,13 @@
 
 use belay_inspect::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 use belay_simulate::Builder;
-use belay_simulate::template::templates;
+use belay_simulate::template::{TemplateReport, templates};
 use clap::Args;
 
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
+use super::node_templates::NodeTemplateArgs;
 use super::output::OutputArgs;
 
 pub(super) const HELP: &str = "Examples:
@@ -31,6 +32,8 @@ pub(super) struct TemplateArgs {
     #[command(flatten)]
     input: InputArgs,
     #[command(flatten)]
+    node_templates: NodeTemplateArgs,
+    #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -41,8 +44,13 @@ pub(super) struct TemplateArgs {
 }
 
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
+    args.output.print(&compute_report(&args).await?)
+}
+
+pub(super) async fn compute_report(args: &TemplateArgs) -> anyhow::Result<TemplateReport> {
+    let saved_nodes = args.node_templates.load(&args.input, false)?;
     let Input {
-        builder,
+        mut builder,
         now,
         options,
         about,
@@ -50,10 +58,12 @@ pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
         .input
         .read(Builder::default(), &args.connect, &args.belay, &mut |_| {})
         .await?;
+    builder.set_saved_nodes(saved_nodes);
+
     // Incomplete input can be the reason why a name is not found.
     let mut report = templates(builder, now, options, &args.names)
         .inspect_err(|_| super::source::print_warnings(&about))?;
     add_warnings(&mut report.warnings, about.input_warnings());
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
-    args.output.print(&report)
+    Ok(report)
 }

@@ -2,6 +2,7 @@
 //! plane. The predictions cover the whole cluster, so each test has its own control plane.
 
 mod admission;
+mod empty_group;
 mod fresh_nodes;
 mod manifests;
 mod preemption;

@@ -27,6 +27,7 @@ mod replicas;
 mod reported_types;
 mod requests;
 mod rollout;
+mod saved_nodes;
 mod source;
 mod stalls;
 mod starting;
@@ -60,6 +61,7 @@ pub(crate) use fit_targets::{Target, Targets};
 pub use fit_targets::{WorkloadClaim, WorkloadRequests};
 pub use projection::{Changes, Launch, Projection};
 pub(crate) use requests::is_extended;
+pub use saved_nodes::SavedNodes;
 pub(crate) use stalls::Stalls;
 
 /// A builder that accepts objects in any order. If an object is added twice, the last version wins.
@@ -102,6 +104,8 @@ pub struct Builder {
     dedicated: Option<HashMap<String, String>>,
     metrics: KarpenterMetrics,
     autoscaler_status: Option<String>,
+    saved_nodes: Arc<SavedNodes>,
+    reports_empty_groups: bool,
     group_priorities: Option<BTreeMap<String, i64>>,
     autoscaler_pods: autoscalers::AutoscalerPods,
     /// The input has a NodePool or a recognized node group. Removing nodes does not change this.

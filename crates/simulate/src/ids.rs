@@ -150,6 +150,16 @@ impl<I: Id, T, S: DerefMut<Target = [T]>> IndexMut<I> for IdList<I, S> {
     }
 }
 
+impl<I, T: Clone> IdVec<I, T> {
+    pub(crate) fn extend_from_slice(&mut self, items: &[T]) {
+        self.items.extend_from_slice(items);
+    }
+
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.items.truncate(len);
+    }
+}
+
 impl<I, T> From<Vec<T>> for IdVec<I, T> {
     fn from(items: Vec<T>) -> Self {
         Self {

@@ -22,6 +22,7 @@ pub mod prices;
 pub mod provider_labels;
 pub(crate) mod recreation;
 pub mod requirement;
+pub(crate) mod saved_nodes;
 mod selection;
 pub(crate) mod selector_index;
 pub mod shape;

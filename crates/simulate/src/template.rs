@@ -1,5 +1,6 @@
 //! Predicts a pool's new node: its labels, taints, DaemonSet and static pods, devices and free capacity. The prediction
-//! is called a node template. It is usually based on a reference node, which is an existing node of the pool.
+//! is called a node template. It is usually based on a reference node, which is an existing node of the pool,
+//! or a saved node if a node group has no usable node.
 //!
 //! A new node has the NodePool's `taints`, or the taints that all nodes of the node group share. Belay omits taints
 //! that describe a node's state or startup, such as `node.kubernetes.io/*`, `*not-ready` and the autoscalers' taints.
@@ -40,11 +41,14 @@ mod tests;
 use std::collections::BTreeSet;
 
 use belay_core::labels::OS;
-use belay_objects::Options;
+use belay_core::wording::abbreviated_list;
+use belay_objects::{AutoscalerGroup, Meta, Options};
+use belay_plan_types::Unread;
 use jiff::Timestamp;
 
 use crate::builder::{Builder, Purpose};
 use crate::ids::{NodeId, PoolId};
+use crate::model::autoscaler::EMPTY_GROUP_ADVICE;
 use crate::model::expression::{Expression, Labels};
 use crate::model::offers::{Template, VaryingLabel};
 use crate::model::overhead::DaemonOverhead;
@@ -91,11 +95,14 @@ struct PredictedNode {
 
 /// Predicts a new node for each named pool or reference node. Without names, it predicts one for every pool.
 pub fn templates(
-    builder: Builder,
+    mut builder: Builder,
     now: Timestamp,
     options: Options,
     names: &[String],
 ) -> Result<TemplateReport, NotFound> {
+    if names.is_empty() {
+        builder.report_empty_groups();
+    }
     let (mut cluster, input) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
         [] => cluster.pools.ids().map(Subject::Pool).collect(),
@@ -104,7 +111,19 @@ pub fn templates(
             .map(|name| resolve_subject(&cluster, name))
             .collect::<Result<_, _>>()?,
     };
-    let predicted = predict(&mut cluster, &input, &subjects);
+    let unread = unread::unread(&cluster, QueryKind::Template);
+    Ok(cluster.with_saved_nodes(&input.saved, |cluster| {
+        report(cluster, &input, &subjects, unread)
+    }))
+}
+
+fn report(
+    cluster: &mut Cluster,
+    input: &PredictorInput,
+    subjects: &[Subject],
+    mut unread: Vec<Unread>,
+) -> TemplateReport {
+    let predicted = predict(cluster, input, subjects);
     let published = crate::new_node::published::PublishedDevices::new(&input.devices);
     let mut unpredictable = BTreeSet::new();
     let mut templates = Vec::new();
@@ -115,13 +134,12 @@ pub fn templates(
             pool,
             &prediction.overhead,
         ));
-        let differences = differences::differences(&cluster, &published, prediction);
+        let differences = differences::differences(cluster, &published, prediction);
         templates.push(NodeTemplate {
             differences,
-            ..describe::describe(&cluster, &input, prediction)
+            ..describe::describe(cluster, input, prediction)
         });
     }
-    let mut unread = unread::unread(&cluster, QueryKind::Template);
     unread.extend(
         predicted
             .iter()
@@ -129,17 +147,16 @@ pub fn templates(
             .then(unread::instance_types),
     );
     let warnings = std::mem::take(&mut cluster.assumptions);
-    Ok(TemplateReport {
+    TemplateReport {
         warnings,
         templates,
         unpredictable: unpredictable.into_iter().collect(),
         unread,
-    })
+    }
 }
 
 /// Resolves a name to a pool or, if no pool has that name, to a node.
 fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
-    let pools = cluster.pool_names();
     let pool = cluster
         .pools
         .position(|pool| cluster.text(pool.name) == name)
@@ -149,17 +166,38 @@ fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
             .nodes
             .position(|node| node.has_node_object && cluster.text(node.name) == name)
     };
-    pool.or_else(|| node().map(Subject::Node)).ok_or_else(|| {
-        let known = match pools.len() {
-            0 => "no pools were found (see --group-label)".to_owned(),
-            1..=MAX_LISTED_POOLS => format!("known pools: {}", pools.join(", ")),
-            _ => format!("known pools include: {}", pools[..MAX_LISTED_POOLS].join(", ")),
-        };
-        NotFound(format!(
-            "pool or node {name} not found; {known}. For a node group that is scaled to zero, pass an earlier dump or \
-             snapshot with --from"
-        ))
-    })
+    pool.or_else(|| node().map(Subject::Node))
+        .ok_or_else(|| not_found(cluster, name))
+}
+
+fn not_found(cluster: &Cluster, name: &str) -> NotFound {
+    let groups = &cluster.autoscaler.groups;
+    let empty_groups = &cluster.autoscaler.empty_groups;
+    let listed = AutoscalerGroup::position(groups, &Meta::default(), Some(name));
+    if listed.is_some_and(|index| empty_groups.contains(&groups[index].name)) {
+        return NotFound(format!(
+            "node group {name} is empty, so its new nodes are unknown; {EMPTY_GROUP_ADVICE}"
+        ));
+    }
+
+    let pools = cluster.pool_names();
+    let known = match pools.len() {
+        0 => "no pools were found (see --group-label)".to_owned(),
+        1..=MAX_LISTED_POOLS => format!("known pools: {}", pools.join(", ")),
+        _ => format!(
+            "known pools include: {}",
+            pools[..MAX_LISTED_POOLS].join(", ")
+        ),
+    };
+    // The name of a GKE instance group or a self-managed group does not show the label of its nodes.
+    let empty = if empty_groups.is_empty() {
+        String::new()
+    } else {
+        format!("; empty node groups: {}", abbreviated_list(empty_groups))
+    };
+    NotFound(format!(
+        "pool or node {name} not found; {known}{empty}. For a node group that is scaled to zero, {EMPTY_GROUP_ADVICE}"
+    ))
 }
 
 fn predict(

@@ -131,7 +131,7 @@ fn new_node_rows(cluster: &Cluster) -> Vec<Row> {
         (
             Kind::Node,
             true,
-            "new nodes are predicted from NodePools only",
+            "new nodes are predicted only from NodePools and --node-template",
         ),
         (Kind::Pod, true, "every node is treated as empty"),
         (

@@ -13,6 +13,7 @@ use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout as parse_timeout};
 use crate::cli::input::InputArgs;
+use crate::cli::node_templates::NodeTemplateArgs;
 use crate::cli::{LogArgs, UsageError};
 
 #[derive(Debug, Args)]
@@ -53,7 +54,7 @@ pub(in crate::cli) struct ForecastArgs {
     maintenance: Option<Duration>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
-    scale_up: bool,
+    pub(super) scale_up: bool,
     /// Apply these manifests first, and report only the findings that they add or make worse. A file, a directory, or - for standard input. Can be repeated.
     #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath, help_heading = "Findings")]
     pub(super) manifests: Vec<PathBuf>,
@@ -61,7 +62,7 @@ pub(in crate::cli) struct ForecastArgs {
     #[arg(long, value_name = "MANIFEST", value_hint = ValueHint::AnyPath, requires = "manifests", help_heading = "Findings")]
     pub(super) base: Vec<PathBuf>,
     /// Check the manifests without a cluster, in three zones that satisfy every selector, class and claim. Capacity is not checked.
-    #[arg(long, requires = "manifests", conflicts_with_all = ["from", "node_pools", "selector"], help_heading = "Input")]
+    #[arg(long, requires = "manifests", conflicts_with_all = ["from", "node_templates", "node_pools", "selector"], help_heading = "Input")]
     pub(super) assume_cluster: bool,
     /// Do not read the entries of a directory whose path ends with this pattern, such as '*.enc.yaml' or docs/examples. Applies to -f, --base and --from. Can be repeated.
     #[arg(long, value_name = "GLOB", help_heading = "Input")]
@@ -74,6 +75,8 @@ pub(in crate::cli) struct ForecastArgs {
     pub(super) namespaces: Vec<String>,
     #[command(flatten)]
     pub(super) input: InputArgs,
+    #[command(flatten)]
+    pub(super) node_templates: NodeTemplateArgs,
     /// Assume that Belay runs with these Helm values or this configuration file, even if it is not installed.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
     pub(super) config: Option<PathBuf>,

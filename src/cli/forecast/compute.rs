@@ -1,15 +1,18 @@
 //! Reads the files that the flags of `belay forecast` specify, and runs the forecast.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
 use belay_cluster::clock::Clock;
 use belay_forecast::{Baseline, Forecast};
 use belay_inspect::forecast::installation::{Installation, load_config};
 use belay_inspect::forecaster::Forecaster;
+use belay_inspect::input::Input;
 use belay_manifests::{ChangeSet, Manifests, Purpose};
 use belay_objects::InstanceType;
 use belay_plan_types::{Warning, WarningReason};
+use belay_simulate::builder::SavedNodes;
 use belay_snapshot::{Ignore, Source};
 use jiff::Timestamp;
 
@@ -25,6 +28,7 @@ pub(super) const IGNORE_HINT: &str = "To skip an unrelated file, pass --ignore G
 /// What is read once, so that a mistake shows before the slow read of the cluster.
 pub(super) struct LocalFiles {
     types: Vec<InstanceType>,
+    saved_nodes: Arc<SavedNodes>,
     baseline: Option<Baseline>,
 }
 
@@ -34,12 +38,24 @@ impl LocalFiles {
         ignore(args)?;
         Ok(Self {
             types: args.input.load_before_cluster()?,
+            saved_nodes: args
+                .node_templates
+                .load(&args.input, stdin_readers(args) > 0)?,
             baseline: args
                 .baseline
                 .as_deref()
                 .map(super::baseline::load)
                 .transpose()?,
         })
+    }
+
+    /// Applies the flags and these files to the input.
+    fn apply(&self, args: &ForecastArgs, mut input: Input) -> Input {
+        if args.scale_up {
+            input.builder.set_saved_nodes(Arc::clone(&self.saved_nodes));
+            input.builder.report_empty_groups();
+        }
+        args.input.apply(input, self.types.clone())
     }
 }
 
@@ -101,7 +117,7 @@ pub(super) async fn compute_all(
         namespaces: &args.namespaces,
         kubectl_flags: args.connect.kubectl_flags(),
         requires_pods: (args.fail_on.is_some() || args.serve.is_some()) && !source.is_live(),
-        configure: &|input| args.input.apply(input, files.types.clone()),
+        configure: &|input| files.apply(args, input),
         on_failure: &print_warnings,
     };
     if args.serve.is_some() {
@@ -147,14 +163,19 @@ fn old_snapshot(taken_at: Timestamp, now: Timestamp) -> Option<Warning> {
     Some(Warning::new(WarningReason::AssumedSetting, message))
 }
 
-fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
+/// Returns how many of `-f`, `--base`, `--baseline` and `--from` read standard input.
+fn stdin_readers(args: &ForecastArgs) -> usize {
     let flags = [&args.manifests[..], &args.base, args.baseline.as_slice()];
     let readers = flags.into_iter().filter(|paths| {
         paths
             .iter()
             .any(|path| Source::from(path.clone()) == Source::Stdin)
     });
-    if readers.count() + usize::from(args.input.source.reads_stdin()) > 1 {
+    readers.count() + usize::from(args.input.source.reads_stdin())
+}
+
+fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
+    if stdin_readers(args) > 1 {
         return Err(UsageError(
             "standard input can be read only once: pass - to one of -f, --base, --baseline and --from".into(),
         ));

@@ -27,13 +27,7 @@ impl Builder {
 
     /// Returns the NodePool or node group of each Node object that has one, by node name.
     pub(crate) fn pools_by_node(&self, options: &Options) -> BTreeMap<String, String> {
-        let sources = self.nodes.values().map(|node| NodeSource {
-            node: node.clone(),
-            claim: None,
-            has_node_object: true,
-            is_predicted: false,
-            inferred_group: None,
-        });
+        let sources = self.nodes.values().cloned().map(NodeSource::from_node);
         let mut sources: Vec<NodeSource> = sources.collect();
         self.infer_groups(&mut sources, options);
         sources

@@ -155,13 +155,20 @@ impl Builder {
     }
 
     /// Enables the gates that the cluster's objects use, unless `options` sets them. Returns a warning for each, and
-    /// for each gate that only a manifest uses.
-    pub(super) fn infer_feature_gates(&self, options: &mut Options) -> Vec<Warning> {
+    /// for each gate that only a manifest uses. The `saved` slices were in the cluster.
+    pub(super) fn infer_feature_gates(
+        &self,
+        saved: &DeviceObjects,
+        options: &mut Options,
+    ) -> Vec<Warning> {
         let (all, features) = (
             UsedGates::new(&self.devices),
             Features::from_options(options),
         );
-        let in_cluster = self.used_gates.as_ref().unwrap_or(&all);
+        let mut in_cluster = UsedGates::new(saved);
+        in_cluster
+            .0
+            .extend(self.used_gates.as_ref().unwrap_or(&all).0.clone());
         let mut gates = all.0.clone();
         gates.extend(in_cluster.0.clone());
         let mut warnings = Vec::new();

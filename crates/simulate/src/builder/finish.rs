@@ -17,14 +17,16 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::nominations::Nominations;
 use super::pod::PodEntry;
+use super::saved_nodes::ChosenNodes;
 use super::source::NodeSource;
 use super::{Builder, claims, dedicated, dependent_labels, node};
-use crate::ids::{IdVec, NodeId, PodId, PoolId};
+use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::model::autoscaler::Autoscaler;
 use crate::model::claims::mark_class_backed;
 use crate::model::expression::{Labels, labels};
 use crate::model::offers::Offers;
 use crate::model::pod_budget::{PodBudget, PodBudgets};
+use crate::model::saved_nodes::SavedRows;
 use crate::model::shape::Shape;
 use crate::model::{
     Cluster, Node, Pod, Pool, PoolKind, Resource, Selection, declared_features, topology,
@@ -58,6 +60,7 @@ impl Builder {
     ) -> (Cluster, PredictorInput) {
         self.review_replacements();
         let mut sources = self.sources();
+        let saved = self.choose_saved_nodes(&sources, &options);
         self.infer_groups(&mut sources, &options);
         self.autoscaler_pods
             .complete(&mut options, self.pools.values());
@@ -65,8 +68,8 @@ impl Builder {
             .iter()
             .filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
-        let assumptions = self.complete_input(purpose, &mut sources, now, &mut options);
-        let pools = self.all_pools(&sources, &options);
+        let assumptions = self.complete_input(purpose, &mut sources, &saved, now, &mut options);
+        let pools = self.all_pools(sources.iter().chain(&saved.sources), &options);
         let fixed = self.fixed_prices.take();
         let prices = fixed
             .as_ref()
@@ -76,7 +79,7 @@ impl Builder {
             || self.complete_types(&sources, &pools, purpose),
             |fixed| fixed.info,
         );
-        self.register_resources(&sources);
+        self.register_resources(sources.iter().chain(&saved.sources));
         self.add_expected_devices(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, &prices, purpose);
         let selection = Selection::new(
@@ -99,17 +102,11 @@ impl Builder {
                 nodes[node].pods.push(pod_id);
             }
         }
-        let amounts =
-            |select: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
-                sources
-                    .iter()
-                    .map(|source| self.amounts(source, select))
-                    .collect()
-            };
-        let (capacities, mut allocatables) = (
-            amounts(|status| &status.capacity),
-            amounts(|status| &status.allocatable),
-        );
+        let first_ids = (nodes.len(), pods.len());
+        let mut saved_rows =
+            self.saved_rows(&saved, first_ids, &pools, &pod_budgets, now, &options);
+        let capacities = self.all_amounts(&sources, |status| &status.capacity);
+        let mut allocatables = self.all_amounts(&sources, |status| &status.allocatable);
         let Self {
             mut names,
             resources,
@@ -125,8 +122,9 @@ impl Builder {
             shapes: &shapes,
             resources: &resources,
         };
-        let devices = devices_builder.build(&options, &sources, &mut pods, &mut daemons);
-        for allocatable in &mut allocatables {
+        let mut devices = devices_builder.build(&options, &sources, &mut pods, &mut daemons);
+        saved.excuse_missing_slices(&self.source, &mut devices);
+        for allocatable in allocatables.iter_mut().chain(&mut saved_rows.allocatables) {
             mark_class_backed(allocatable, &devices);
         }
         let mut cluster = Cluster {
@@ -171,20 +169,30 @@ impl Builder {
             namespaces: self.namespaces.keys().copied().collect(),
             admission_kinds: self.admission.needed,
         };
+        // The inventory of existing devices is complete, so only new nodes get the saved slices.
+        self.devices.slices.extend(saved.devices.slices);
         let predictor_input = PredictorInput {
+            saved: saved_rows,
+            knows_saved_devices: saved.knows_devices,
             devices: self.devices,
             types: self.types,
             daemon_refusal,
         };
-        cluster.build_offers(purpose, &predictor_input);
+        cluster.with_saved_nodes(&predictor_input.saved, |cluster| {
+            cluster.build_offers(purpose, &predictor_input);
+        });
         cluster.build_topology(purpose, &self.namespaces);
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
-        cluster.add_group_limits(
-            &sources,
-            &self.autoscaler_pods,
-            self.autoscaler_status.as_deref(),
-        );
+        sources.extend(saved.sources);
+        let status = self.autoscaler_status.as_deref();
+        cluster.with_saved_nodes(&predictor_input.saved, |cluster| {
+            cluster.add_group_limits(&sources, &self.autoscaler_pods, status);
+        });
+        if self.reports_empty_groups {
+            let warning = cluster.autoscaler.empty_groups_warning();
+            cluster.assumptions.extend(warning);
+        }
         if purpose == Purpose::Plan {
             cluster.add_device_pools(&predictor_input.devices);
             cluster.dedicated = self
@@ -201,16 +209,18 @@ impl Builder {
         &mut self,
         purpose: Purpose,
         sources: &mut [NodeSource],
+        saved: &ChosenNodes,
         now: Timestamp,
         options: &mut Options,
     ) -> Vec<Warning> {
         if purpose == Purpose::Plan {
             return Vec::new();
         }
-        let gates = self.infer_feature_gates(options);
+        let gates = self.infer_feature_gates(&saved.devices, options);
         self.complete_starting_nodes(sources, now, options)
             .into_iter()
             .chain(gates)
+            .chain(saved.warnings.iter().cloned())
             .collect()
     }
 
@@ -260,13 +270,17 @@ impl Builder {
     }
 
     /// Returns all pools, sorted by name.
-    fn all_pools(&mut self, sources: &[NodeSource], options: &Options) -> IdVec<PoolId, Pool> {
+    fn all_pools<'a>(
+        &mut self,
+        sources: impl Iterator<Item = &'a NodeSource>,
+        options: &Options,
+    ) -> IdVec<PoolId, Pool> {
         let mut pools: BTreeSet<(String, PoolKind)> = self
             .pools
             .keys()
             .map(|name| (name.clone(), PoolKind::NodePool))
             .collect();
-        pools.extend(sources.iter().filter_map(|source| source.pool(options)));
+        pools.extend(sources.filter_map(|source| source.pool(options)));
         let mut objects = std::mem::take(&mut self.pools);
         let pools = pools.into_iter().map(|(name, kind)| Pool {
             name: self.names.intern(&name),
@@ -280,7 +294,7 @@ impl Builder {
     }
 
     /// Assigns an index to every resource of the nodes and instance types.
-    fn register_resources(&mut self, sources: &[NodeSource]) {
+    fn register_resources<'a>(&mut self, sources: impl Iterator<Item = &'a NodeSource>) {
         let type_resources = self.types.iter().flat_map(|instance_type| {
             instance_type.capacity.keys().chain(
                 instance_type
@@ -289,13 +303,22 @@ impl Builder {
                     .flat_map(|allocatable| allocatable.keys()),
             )
         });
-        let node_resources = sources
-            .iter()
-            .flat_map(|source| source.node.status.allocatable.keys());
+        let node_resources = sources.flat_map(|source| source.node.status.allocatable.keys());
         let names: BTreeSet<String> = type_resources.chain(node_resources).cloned().collect();
         for name in names.iter().map(String::as_str).chain(["pods"]) {
             self.resource(name);
         }
+    }
+
+    fn all_amounts(
+        &self,
+        sources: &[NodeSource],
+        select: fn(&objects::NodeStatus) -> &objects::Resources,
+    ) -> IdVec<NodeId, Box<[i64]>> {
+        sources
+            .iter()
+            .map(|source| self.amounts(source, select))
+            .collect()
     }
 
     fn amounts(
@@ -363,6 +386,7 @@ impl Builder {
                 is_initialized,
                 is_starting: purpose == Purpose::Fit && source.is_starting(now),
                 is_predicted: source.is_predicted,
+                is_saved: false,
                 is_deleting: source.is_deleting(),
                 is_consolidating: source.is_consolidating(),
                 is_replacement: source.is_replacement(),
@@ -394,6 +418,48 @@ impl Builder {
             });
         }
         nodes.into()
+    }
+
+    /// Converts the chosen nodes and their pods, which get IDs from `first_ids` on.
+    fn saved_rows(
+        &mut self,
+        chosen: &ChosenNodes,
+        first_ids: (usize, usize),
+        pools: &IdVec<PoolId, Pool>,
+        budgets: &PodBudgets,
+        now: Timestamp,
+        options: &Options,
+    ) -> SavedRows {
+        let (first_node, first_pod) = first_ids;
+        let sources = &chosen.sources;
+        let mut rows = SavedRows::default();
+        if sources.is_empty() {
+            return rows;
+        }
+
+        let prices = self.node_prices(sources);
+        let nodes = self.nodes(sources, pools, now, options, &prices, Purpose::Fit);
+        for (node, source) in nodes.iter().zip(sources) {
+            let id = NodeId::from_index(first_node + rows.nodes.len());
+            let node_ids = HashMap::from([(node.name, id)]);
+            let mut pod_ids = Vec::new();
+            for pod in chosen.pods.iter().filter(|pod| pod.node == node.name) {
+                pod_ids.push(PodId::from_index(first_pod + rows.pods.len()));
+                rows.pods
+                    .push(Self::finish_pod(pod, &node_ids, budgets, now));
+            }
+            rows.nodes.push(Node {
+                is_saved: true,
+                is_ready: true,
+                pods: pod_ids,
+                ..node.clone()
+            });
+            rows.capacities
+                .push(self.amounts(source, |status| &status.capacity));
+            rows.allocatables
+                .push(self.amounts(source, |status| &status.allocatable));
+        }
+        rows
     }
 
     fn pods_of_unknown_nodes(&self, nodes: &IdVec<NodeId, Node>) -> Vec<Name> {

@@ -81,7 +81,7 @@ impl Cluster {
                 groups.push(group);
             }
         }
-        let members = self.members(sources, &groups);
+        let (mut members, saved_members) = self.members(sources, &groups);
         self.min_sizes = groups
             .iter()
             .map(|group| listed_min_size(group, None))
@@ -137,6 +137,7 @@ impl Cluster {
             }
         }
         self.add_system_pools(&members);
+        members.extend(saved_members);
         self.add_max_sizes(&groups, &members);
         self.autoscaler.empty_groups = max_sizes::empty_groups(&groups, &members);
         self.autoscaler.lists_all_groups = status_group_count > 0;
@@ -146,11 +147,12 @@ impl Cluster {
         self.autoscaler.groups = groups;
     }
 
+    /// Returns the existing members, and then the saved ones.
     fn members<'a>(
         &self,
         sources: &'a [NodeSource],
         groups: &[AutoscalerGroup],
-    ) -> Vec<Member<'a>> {
+    ) -> (Vec<Member<'a>>, Vec<Member<'a>>) {
         let members = NodeId::all(sources.len())
             .zip(sources)
             .filter_map(|(id, source)| {
@@ -171,7 +173,8 @@ impl Cluster {
                     group,
                 })
             });
-        let mut members: Vec<Member<'_>> = members.collect();
+        let (saved, mut members): (Vec<Member<'_>>, Vec<Member<'_>>) =
+            members.partition(|member| self.nodes[member.id].is_saved);
         // The name of a self-managed Auto Scaling group appears nowhere on its nodes. A sole group needs no name.
         let pools: BTreeSet<PoolId> = members.iter().map(|member| member.pool).collect();
         if matches!(groups, [group] if group.target_size != Some(0))
@@ -182,7 +185,7 @@ impl Cluster {
                 member.group = Some(0);
             }
         }
-        members
+        (members, saved)
     }
 
     /// Adds a node to the minimum size of its pool if it has Cluster API's annotation, and returns that size's index.

@@ -46,7 +46,8 @@ impl Builder {
         pod
     }
 
-    /// Adds a copy of one of a pool's nodes, in one of the `zones`. In an empty pool, the node accepts no further pods.
+    /// Adds a copy of one of a pool's nodes, in one of the `zones`. In an empty pool without a saved node, the node
+    /// accepts no further pods.
     pub(crate) fn add_launched_node(
         &mut self,
         pool: &str,
@@ -65,6 +66,7 @@ impl Builder {
                 node.spec.taints.len(),
             )
         });
+        let sample = sample.or_else(|| self.saved_node_of(pool, zones));
         let mut node = sample.cloned().unwrap_or_default();
         let name = format!("{pool}-added-{}", self.nodes.len() + 1);
         rename(&mut node, &name);

@@ -22,6 +22,17 @@ pub(super) struct NodeSource {
 }
 
 impl NodeSource {
+    /// Creates the view of a node without a NodeClaim.
+    pub(super) fn from_node(node: objects::Node) -> Self {
+        Self {
+            node,
+            claim: None,
+            has_node_object: true,
+            is_predicted: false,
+            inferred_group: None,
+        }
+    }
+
     pub(super) fn is_managed(&self, knows_claims: bool) -> bool {
         self.claim.is_some()
             || (!knows_claims && self.node.metadata.label(node_pool::KARPENTER).is_some())

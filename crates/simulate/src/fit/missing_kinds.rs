@@ -27,9 +27,10 @@ pub(super) fn for_devices(cluster: &Cluster, pod: PodId, result: &PodResult) -> 
         .node_refusals
         .iter()
         .find(|because| because.reason == reason)?;
-    let kind = kinds
-        .iter()
-        .find(|kind| !cluster.read_kinds.contains(*kind))?;
+    let kind = kinds.iter().find(|kind| match reason {
+        Reason::Devices => cluster.devices.unread.contains(*kind),
+        _ => !cluster.read_kinds.contains(*kind),
+    })?;
     Some(Because {
         message: format!("add the cluster's {} objects to the input", kind.name()),
         ..refusal.clone()

@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 
 use belay_core::annotations::SafeToEvict;
 use belay_core::drainability;
+use belay_core::wording::abbreviated_list;
 use belay_objects::autoscaler_flags::UNREADABLE;
 use belay_objects::{AutoscalerGroup, KubernetesVersion};
+use belay_plan_types::{Warning, WarningReason};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ids::NodeId;
 use crate::names::Name;
+
+/// How to describe a node group that has no node.
+pub(crate) const EMPTY_GROUP_ADVICE: &str = "pass --node-template FILE. To save that file while the group has a node, \
+    run `belay snapshot --file FILE` or `kubectl get nodes,resourceslices -o yaml > FILE`";
 
 const CUTOFF_FLAG: &str = "expendable-pods-priority-cutoff";
 
@@ -29,7 +35,7 @@ pub struct Autoscaler {
     pub(crate) priorities: Option<BTreeMap<String, i64>>,
     /// For each node with ResourceSlices, its most used resource pool.
     pub device_pools: BTreeMap<NodeId, DevicePool>,
-    /// The names of the listed groups that can grow but have no node.
+    /// The names of the listed groups that can grow but have neither a node nor a saved node.
     pub(crate) empty_groups: Vec<String>,
     /// The status ConfigMap, which lists every autoscaled group, is in the input.
     pub(crate) lists_all_groups: bool,
@@ -121,6 +127,19 @@ pub struct Settings {
 }
 
 impl Autoscaler {
+    /// Returns a warning that lists the empty groups, if there are any.
+    pub(crate) fn empty_groups_warning(&self) -> Option<Warning> {
+        self.empty_groups.first()?;
+        let message = format!(
+            "Cluster Autoscaler has empty node groups ({}), whose new nodes are unknown; {EMPTY_GROUP_ADVICE}.",
+            abbreviated_list(&self.empty_groups)
+        );
+        Some(
+            Warning::new(WarningReason::GroupLimitUnknown, message)
+                .with_objects(&self.empty_groups),
+        )
+    }
+
     /// Returns the value of a flag. If it is repeated, the last value wins.
     fn flag(&self, name: &str) -> Option<&str> {
         let mut flags = self.flags.iter().flatten().rev();

@@ -37,6 +37,8 @@ pub(crate) struct Machine {
 pub(crate) enum Origin {
     /// The name of the reference node, and the peers that it was compared with.
     Node(String, Vec<NodeId>),
+    /// A node from `--node-template`, and whether those files have any ResourceSlices.
+    SavedNode { name: String, knows_devices: bool },
     /// The configured instance type.
     InstanceType,
     /// No source. The machine is assumed to have no devices.
@@ -143,9 +145,10 @@ impl Machine {
         let pool = pool.strip_suffix(NEW_NODE_SUFFIX).unwrap_or(pool);
         match &self.origin {
             _ if pool.is_empty() => node.to_owned(),
-            Origin::Node(reference, _) if pool.contains(reference) => {
-                pool.replacen(reference, node, 1)
-            }
+            Origin::Node(reference, _)
+            | Origin::SavedNode {
+                name: reference, ..
+            } if pool.contains(reference) => pool.replacen(reference, node, 1),
             _ => format!("{node}/{pool}"),
         }
     }

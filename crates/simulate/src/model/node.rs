@@ -35,6 +35,8 @@ pub struct Node {
     pub(crate) is_starting: bool,
     /// The node is starting, and lost its startup taints or was given the devices of its siblings.
     pub(crate) is_predicted: bool,
+    /// The node is from `--node-template`. Only the prediction of new nodes sees it.
+    pub(crate) is_saved: bool,
     /// The node is being removed.
     pub is_deleting: bool,
     /// The node has Belay's consolidation taint and is not deleted yet.

@@ -8,6 +8,7 @@ use belay_objects::{
 use belay_plan_types::ReasonDetail;
 
 use crate::model::overhead::DaemonOverhead;
+use crate::model::saved_nodes::SavedRows;
 use crate::model::shape::Shape;
 use crate::names::{Name, Names};
 
@@ -16,6 +17,9 @@ use crate::names::{Name, Names};
 pub(crate) struct PredictorInput {
     pub(crate) devices: DeviceObjects,
     pub(crate) types: Vec<InstanceType>,
+    pub(crate) saved: SavedRows,
+    /// The files of the saved nodes have ResourceSlices.
+    pub(crate) knows_saved_devices: bool,
     /// Runs the scheduler's filters. The scheduler depends on this module, so they cannot be called directly.
     pub(crate) daemon_refusal: fn(&DaemonPod<'_>) -> Option<ReasonDetail>,
 }

@@ -51,6 +51,7 @@ pub(crate) struct Predictor<'a> {
     pub(crate) allocatables: &'a IdVec<NodeId, Box<[i64]>>,
     pub(crate) daemons: &'a [Arc<Daemon>],
     pub(crate) types: &'a [InstanceType],
+    knows_saved_devices: bool,
     daemon_refusal: fn(&DaemonPod<'_>) -> Option<ReasonDetail>,
     /// Cached machines without a reference node, by instance type. `Name::NONE` maps to the machine without devices.
     pub(crate) machines: HashMap<Name, Arc<Machine>>,
@@ -72,6 +73,7 @@ impl<'a> Predictor<'a> {
             allocatables: &cluster.allocatables,
             daemons: &cluster.daemons,
             types: &input.types,
+            knows_saved_devices: input.knows_saved_devices,
             daemon_refusal: input.daemon_refusal,
             machines: HashMap::new(),
         }
@@ -148,10 +150,9 @@ impl<'a> Predictor<'a> {
         if let Some(cached) = self.machines.get(&name) {
             return Arc::clone(cached);
         }
-        let same_type_nodes = self
-            .nodes
-            .iter_enumerated()
-            .filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
+        let same_type_nodes = self.nodes.iter_enumerated().filter(|(_, node)| {
+            name.is_some() && node.instance_type == instance_type && !node.is_saved
+        });
         let machine = match ReferenceNode::select(
             self.names,
             self.nodes,
@@ -223,10 +224,15 @@ impl<'a> Predictor<'a> {
             }
             reference_slices.append(&mut late);
         }
-        let origin = Origin::Node(
-            self.names.text(node(&reference.node).name).to_owned(),
-            peers,
-        );
+        let reference_name = name(&reference.node).to_owned();
+        let origin = if node(&reference.node).is_saved {
+            Origin::SavedNode {
+                name: reference_name,
+                knows_devices: self.knows_saved_devices,
+            }
+        } else {
+            Origin::Node(reference_name, peers)
+        };
         Machine::from_reference_node(&mut self.devices.catalog, origin, &slices)
     }
 

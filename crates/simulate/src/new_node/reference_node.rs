@@ -58,7 +58,11 @@ pub(crate) struct ReferenceNode {
 impl Node {
     /// Returns whether the node is representative of the nodes that its pool currently creates.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.is_ready && self.is_initialized && !self.is_drifted && !self.is_deleting
+        self.is_ready
+            && self.is_initialized
+            && !self.is_drifted
+            && !self.is_deleting
+            && !self.is_saved
     }
 }
 
@@ -78,6 +82,7 @@ impl ReferenceNode {
                 !node.is_ready,
                 node.is_drifted,
                 node.is_deleting,
+                node.is_saved,
                 node.is_starting,
             );
             (flaws, Reverse(node.created), names.text(node.name))

@@ -151,7 +151,16 @@ impl UncertaintyCheck<'_> {
                 );
             }
             Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
-            Origin::InstanceType => true,
+            Origin::SavedNode {
+                knows_devices: false,
+                ..
+            } => {
+                return Finding::Uncertainty(
+                    Reason::UnknownDevices,
+                    "--node-template contains no ResourceSlices".into(),
+                );
+            }
+            Origin::SavedNode { .. } | Origin::InstanceType => true,
             Origin::Unknown => {
                 let unknown_type = "the devices of this instance type are unknown, because no existing node has the type; \
                             specify its resourceSlices in --instance-types";

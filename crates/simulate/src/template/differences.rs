@@ -42,9 +42,9 @@ pub(super) fn differences(
         .nodes
         .iter_enumerated()
         .filter(|(_, node)| node.pool.is_some() && node.pool == predicted.pool);
-    for (node_id, node) in pool_nodes
-        .filter(|(id, node)| *id != model.node && node.has_node_object && node.is_initialized)
-    {
+    for (node_id, node) in pool_nodes.filter(|(id, node)| {
+        *id != model.node && node.has_node_object && node.is_initialized && !node.is_saved
+    }) {
         // Nodes of another instance type are expected to differ in all properties that depend on the type.
         let is_same_type = node.instance_type == predicted.instance_type;
         let its = facts(cluster, published, predicted, node_id, is_same_type);

@@ -30,7 +30,7 @@ pub struct NodeTemplate {
     /// NodePool or node group of the new node. Omitted if the reference node belongs to neither.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
-    /// Reference node that the prediction is based on, or `NodePool NAME` if it is based on the NodePool.
+    /// What the prediction is based on: a node, `NODE in FILE` for `--node-template`, or `NodePool NAME`.
     pub from: String,
     /// Instance type of the new node. Omitted if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]

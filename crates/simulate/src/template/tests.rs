@@ -247,7 +247,7 @@ fn named_node_is_reference_and_unknown_name_gives_advice() {
     assert_eq!(template.differences, ["allocatable cpu: 3 on b, 4 on a"]);
     let unknown = templates_for("gpu").unwrap_err().0;
     assert!(
-        unknown.contains("known pools: general") && unknown.contains("earlier dump"),
+        unknown.contains("known pools: general") && unknown.contains("--node-template"),
         "{unknown}"
     );
 }

@@ -47,7 +47,7 @@ impl Cluster {
                 });
                 sizes.len() - 1
             });
-            sizes[index].nodes += usize::from(!node.is_deleting);
+            sizes[index].nodes += usize::from(!node.is_deleting && !node.is_saved);
             zones_by_pool
                 .entry(member.pool)
                 .or_default()
@@ -132,7 +132,7 @@ impl Cluster {
     }
 }
 
-/// Returns the names of the groups that can grow but have no node.
+/// Returns the names of the groups that can grow but have neither a node nor a saved node.
 pub(super) fn empty_groups(groups: &[AutoscalerGroup], members: &[Member<'_>]) -> Vec<String> {
     let with_nodes: BTreeSet<Option<usize>> = members.iter().map(|member| member.group).collect();
     let empty = groups.iter().enumerate().filter(|(index, group)| {

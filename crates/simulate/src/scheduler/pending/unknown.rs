@@ -10,6 +10,7 @@ use super::Scheduler;
 use super::labels::{is_provider_label, label_mismatches};
 use super::refusals::{Refusal, shortage, untolerated};
 use crate::ids::{PodId, PoolId};
+use crate::model::autoscaler::EMPTY_GROUP_ADVICE;
 use crate::model::expression::{Expression, Operator};
 use crate::model::offers::Template;
 use crate::model::requirement::{Requirement, Requirements};
@@ -17,9 +18,6 @@ use crate::model::{Cluster, PoolKind, Resource};
 use crate::names::Name;
 use crate::new_node::{LimitUsage, NewNode, host_name};
 use crate::scheduler::level::Level;
-
-const EMPTY_GROUP_ADVICE: &str =
-    "add a node of that group from an earlier dump or snapshot with --from";
 
 impl Scheduler<'_> {
     /// Returns what the input lacks, if a new node could accept a pod that was not placed.
@@ -294,6 +292,20 @@ fn unread_node_pools(cluster: &Cluster, levels: &[&Level]) -> Option<(Reason, St
         .then(|| (Reason::NoInstanceType, message.to_owned()))
 }
 
+/// Returns whether an existing node or a node group's template has this label.
+fn is_group_known(cluster: &Cluster, key: Name, value: Name) -> bool {
+    let nodes = cluster
+        .selection
+        .matching(&cluster.names, &Expression::equals_interned(key, value));
+    let templates = cluster
+        .offers
+        .templates
+        .iter()
+        .filter(|template| template.is_node_group);
+    let mut labels = templates.filter_map(|template| template.requirements.get(key));
+    nodes.iter().next().is_some() || labels.any(|label| label.values().contains(&value))
+}
+
 /// Reports a node group without nodes that the pod selects, or that Cluster Autoscaler lists and the pod could use.
 fn empty_group(cluster: &Cluster, level: &Level) -> Option<(Reason, String)> {
     let names = &cluster.names;
@@ -313,22 +325,22 @@ fn empty_group(cluster: &Cluster, level: &Level) -> Option<(Reason, String)> {
     let selected: Vec<(Name, Name)> = selectors
         .flat_map(|(key, one)| one.values().iter().map(move |value| (key, *value)))
         .collect();
-    let without_nodes = selected.iter().filter(|(key, value)| {
-        cluster
-            .selection
-            .matching(names, &Expression::equals_interned(*key, *value))
-            .iter()
-            .next()
-            .is_none()
-    });
+    let without_nodes = selected
+        .iter()
+        .filter(|(key, value)| !is_group_known(cluster, *key, *value));
     if let Some((key, value)) = without_nodes
         .map(|(key, value)| (names.text(*key), names.text(*value)))
         .min()
     {
-        let message = format!(
-            "no node has {key}={value}, and the input does not describe a node group that is scaled to zero; \
-             {EMPTY_GROUP_ADVICE}"
-        );
+        let cause = if autoscaler.empty_groups.is_empty() {
+            "the input does not describe a node group that is scaled to zero".to_owned()
+        } else {
+            format!(
+                "Cluster Autoscaler has empty node groups ({})",
+                abbreviated_list(&autoscaler.empty_groups)
+            )
+        };
+        let message = format!("no node has {key}={value}, and {cause}; {EMPTY_GROUP_ADVICE}");
         let may_exist = !autoscaler.lists_all_groups || !autoscaler.empty_groups.is_empty();
         return may_exist.then_some((Reason::NodeAffinity, message));
     }

@@ -7,6 +7,7 @@ use belay_plan_types::{Warning, WarningReason};
 
 use super::Scheduler;
 use crate::model::PoolKind;
+use crate::model::autoscaler::EMPTY_GROUP_ADVICE;
 
 /// The kinds of pods that were not placed, although a new node could have helped.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,8 +78,10 @@ impl Scheduler<'_> {
     }
 
     fn unknown_groups(&self) -> Option<Warning> {
-        let message = "Node groups that are scaled to zero are not in the input and were not considered. To check one, \
-                       add a node of that group from an earlier dump or snapshot with --from.";
+        let message = format!(
+            "Node groups that are scaled to zero are not in the input and were not considered. To check one, \
+             {EMPTY_GROUP_ADVICE}."
+        );
         let cluster = self.state.cluster;
         let has_groups = !cluster.has_inferred_groups
             && cluster
