@@ -25,7 +25,7 @@ fn with_karpenter(
     let cluster = cluster();
     test_on(&cluster, "leases", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
-        cluster.install_belay(values.clone()).await?;
+        cluster.belay_with(values.clone()).await?;
         let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         body(ns, &pool).await
     });
