@@ -22,6 +22,7 @@ const RARE_SEEDS: &[u64] = &[
     40754, // A kubelet starts and loses power in the same second.
     41213, // A Job arrives while its node is being cordoned.
     70846, // A run continues before a StatefulSet has recreated its evicted pod.
+    80938, // The node of a detached pod is deleted after a crash.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -66,10 +66,11 @@ impl Referee {
 
     pub(super) fn check_ending(&self, outcome: &Outcome, model: &Model) -> anyhow::Result<()> {
         let is_success = outcome.result.is_ok();
+        // Kubernetes deletes the pods of a deleted Node (`pkg/controller/podgc`).
         for pod in model
             .pods
             .iter()
-            .filter(|pod| pod.is_detached && pod.is_active())
+            .filter(|pod| pod.is_detached && pod.is_active() && model.node(&pod.node).is_some())
         {
             let is_inherited = !self.attempt.detached.contains(&pod.uid);
             ensure!(
