@@ -230,10 +230,12 @@ fn device_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
         .collect();
     let has_claims = !claim_names.is_empty() || !cluster.devices.pod_claims.is_empty();
     let has_classes = cluster.read_kinds.contains(&Kind::DeviceClass);
+    // The slices of a saved node can complete the input.
+    let lacks_slices = cluster.devices.unread.contains(&Kind::ResourceSlice);
     vec![
         (
             Kind::ResourceSlice,
-            has_claims || (query == QueryKind::Template && has_classes),
+            lacks_slices && (has_claims || (query == QueryKind::Template && has_classes)),
             "nodes are assumed to have no devices",
         ),
         (

@@ -18,6 +18,7 @@ use jiff::Timestamp;
 
 use super::args::{ClientChoice, ForecastArgs};
 use crate::cli::UsageError;
+use crate::cli::output::write_err;
 use crate::cli::source::print_warnings;
 
 const WITHOUT_CLUSTER: &str = "To check manifests without a cluster, pass --assume-cluster. To check them against your \
@@ -36,11 +37,16 @@ impl LocalFiles {
     pub(super) fn load(args: &ForecastArgs) -> anyhow::Result<Self> {
         ensure_stdin_once(args)?;
         ignore(args)?;
+        let types = args.input.load_before_cluster()?;
+        let saved_nodes = args
+            .node_templates
+            .load(&args.input, stdin_readers(args) > 0)?;
+        if !args.scale_up && !saved_nodes.is_empty() {
+            write_err("--node-template has no effect without --scale-up");
+        }
         Ok(Self {
-            types: args.input.load_before_cluster()?,
-            saved_nodes: args
-                .node_templates
-                .load(&args.input, stdin_readers(args) > 0)?,
+            types,
+            saved_nodes,
             baseline: args
                 .baseline
                 .as_deref()

@@ -152,6 +152,7 @@ async fn newest_ready_node_of_an_existing_empty_group_is_used() {
     }
     let newer = |node: String| node.replace("gpu-1", "gpu-9").replace("12-01", "12-02");
     let not_ready = |node: String| node.replace("\"True\"", "\"False\"");
+    let smaller = |node: String| node.replace("47810m", "3920m");
     let cases = [
         Case {
             name: "the newest node",
@@ -173,6 +174,20 @@ async fn newest_ready_node_of_an_existing_empty_group_is_used() {
             file: gpu_node() + &newer(example(&["Node"])),
             from: &["gpu-1 in 0.yaml"],
             warning: "",
+        },
+        Case {
+            name: "an older node with devices has another type",
+            cluster: empty_cluster(),
+            file: gpu_node() + &smaller(newer(example(&["Node"]))),
+            from: &["gpu-9 in 0.yaml"],
+            warning: "no static pods are assumed",
+        },
+        Case {
+            name: "an unusable live node has another type",
+            cluster: empty_cluster() + &not_ready(smaller(gpu_node())),
+            file: gpu_node(),
+            from: &["gpu-1"],
+            warning: "does not use --node-template",
         },
         Case {
             name: "the slice specifies another node",
@@ -249,14 +264,42 @@ async fn each_zone_of_a_pool_has_its_own_template_and_maximum() {
     );
     assert_eq!(report["freshNodes"][0]["zones"], json!(["b"]));
     assert!(
+        report["warnings"]
+            .to_string()
+            .contains("only the zone from gke-b-1"),
+        "{report}"
+    );
+    assert!(
         report["pods"][3].to_string().contains("PoolLimits"),
         "{report}"
     );
 }
 
 #[tokio::test]
+async fn group_keeps_the_zones_of_all_its_saved_nodes() {
+    let other = gpu_node()
+        .replace("eu-west-1a", "eu-west-1b")
+        .replace("gpu-1", "gpu-2");
+    for zone in ["eu-west-1a", "eu-west-1b"] {
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "zonal", "namespace": "a"},
+            "spec": {"nodeSelector": {"topology.kubernetes.io/zone": zone}, "containers": [{"name": "c"}]}});
+        let cluster = format!("{}---\n{pod}\n", empty_cluster());
+
+        let report = run("fit", &cluster, &[gpu_node() + &other]).await.unwrap();
+        let verdicts = columns(&report["pods"], &["pod", "verdict"]);
+        assert!(
+            verdicts.contains(&vec![json!("a/zonal"), json!("NeedsNewNode")]),
+            "{zone}: {report}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn devices_are_unknown_if_the_file_has_no_slices() {
-    let report = run("fit", &empty_cluster(), &[example(&["Node"])])
+    let other_group = gpu_node()
+        .replace("gpu-1", "other-1")
+        .replace("nodegroup: gpu", "nodegroup: other");
+    let report = run("fit", &empty_cluster(), &[example(&["Node"]), other_group])
         .await
         .unwrap();
     let pod = &report["pods"][0];
@@ -364,6 +407,10 @@ async fn unusable_file_is_an_error_that_names_the_cause() {
         Case {
             files: vec![example(&["ResourceSlice"])],
             cause: "has no Node",
+        },
+        Case {
+            files: vec![gpu_node(), example(&["DaemonSet"])],
+            cause: "the file has no Node, ResourceSlice or static pod",
         },
         Case {
             files: vec![

@@ -37,7 +37,7 @@ fn pod_is_reported_if_the_pods_that_it_follows_can_leave_the_zone_of_its_volume(
         is_reported: bool,
     }
     let free = json!({});
-    let cases = [
+    let cases = vec![
         Case {
             name: "both leave one node",
             cluster: with_peer(&[1], &free),

@@ -1,16 +1,17 @@
 //! Chooses a saved node for each node group that has no usable node, and converts it for the model.
 
 mod files;
+mod notices;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use belay_core::wording::abbreviated_list;
+use belay_core::labels::INSTANCE_TYPE;
 use belay_objects::{
-    AutoscalerGroup, Condition, InputSource, Kind, Meta, Options, Pod, ResourceSlice,
+    AutoscalerGroup, Condition, InputSource, Kind, Meta, Node, Options, Pod, ResourceSlice,
     ResourceSliceSpec,
 };
-use belay_plan_types::{Warning, WarningReason};
+use belay_plan_types::Warning;
 
 use super::Builder;
 use super::drain::rename;
@@ -34,7 +35,7 @@ pub(super) struct ChosenNodes {
     pub(super) sources: Vec<NodeSource>,
     pub(super) pods: Vec<PodEntry>,
     pub(super) devices: DeviceObjects,
-    /// The files have ResourceSlices, so a node without any has no devices.
+    /// Each node has ResourceSlices, or its file shows that it has none.
     pub(super) knows_devices: bool,
     pub(super) warnings: Vec<Warning>,
 }
@@ -60,11 +61,7 @@ impl Builder {
     }
 
     /// Returns a saved node of a pool, preferably in one of the `zones`.
-    pub(super) fn saved_node_of(
-        &self,
-        pool: &str,
-        zones: &[String],
-    ) -> Option<&belay_objects::Node> {
+    pub(super) fn saved_node_of(&self, pool: &str, zones: &[String]) -> Option<&Node> {
         let members = self.saved_nodes.nodes.values();
         let nodes = members
             .filter(|saved| saved.pool == pool)
@@ -75,7 +72,7 @@ impl Builder {
         })
     }
 
-    /// Chooses the newest saved node of each group that still exists and has no usable node among the `live` nodes.
+    /// Chooses a saved node for each zone of each group that still exists and has no usable node among the `live` nodes.
     pub(super) fn choose_saved_nodes(
         &mut self,
         live: &[NodeSource],
@@ -87,49 +84,63 @@ impl Builder {
         }
         let status = self.autoscaler_status.as_deref();
         let listed = status.map(AutoscalerGroup::from_status).unwrap_or_default();
-        let usable = usable_groups(live, &listed, options);
+        let live = LiveNode::all(live, &listed, options);
 
-        let mut candidates: BTreeMap<GroupKey<'_>, Vec<&SavedNode>> = BTreeMap::new();
+        let mut candidates: BTreeMap<(GroupKey<'_>, Option<&str>), Vec<&SavedNode>> =
+            BTreeMap::new();
         let mut unlisted = BTreeSet::new();
         for saved in files.nodes.values() {
-            let key = group_key(&listed, &saved.node.metadata, saved.pool.clone());
-            if has_usable_node(&usable, &key) {
+            let meta = &saved.node.metadata;
+            let key = group_key(&listed, meta, saved.pool.clone());
+            if live.iter().any(|node| node.wins_over(saved, &key)) {
                 continue;
             }
             if key.1.is_none() && !listed.is_empty() {
                 unlisted.insert(saved.pool.as_str());
             } else {
-                candidates.entry(key).or_default().push(saved);
+                candidates
+                    .entry((key, meta.zone()))
+                    .or_default()
+                    .push(saved);
             }
         }
 
+        let published = PublishedDevices::new(&files.devices);
         let mut chosen = ChosenNodes {
-            knows_devices: !files.devices.slices.is_empty(),
-            warnings: Vec::from_iter(unlisted_warning(unlisted)),
+            knows_devices: true,
             ..ChosenNodes::default()
         };
-        let published = PublishedDevices::new(&files.devices);
-        for nodes in candidates.into_values() {
-            // A node is Ready before its drivers have published their devices.
-            let newest = nodes.into_iter().max_by_key(|saved| {
-                let meta = &saved.node.metadata;
-                (
-                    published.drivers_on(&meta.name).len(),
-                    meta.creation_timestamp,
-                )
-            });
-            if let Some(saved) = newest {
-                let slices = published.slices_for_node(&saved.node.metadata.name);
-                self.copy_saved_node(saved, &slices, files.pods.values(), &mut chosen);
-            }
+        let mut by_pool: BTreeMap<&str, Vec<&SavedNode>> = BTreeMap::new();
+        for saved in candidates
+            .values()
+            .filter_map(|nodes| newest(nodes, &published))
+        {
+            let slices = published.slices_for_node(&saved.node.metadata.name);
+            chosen.knows_devices &= !slices.is_empty() || saved.has_file_slices;
+            self.copy_saved_node(saved, &slices, files.pods.values(), &mut chosen);
+            by_pool.entry(&saved.pool).or_default().push(saved);
         }
 
-        if !chosen.sources.is_empty() {
-            self.has_pools = true;
-            chosen
-                .warnings
-                .extend(listed.is_empty().then(no_status_warning));
+        for (pool, nodes) in &by_pool {
+            let has_live_node = live
+                .iter()
+                .any(|node| node.is_usable && node.key.0 == *pool);
+            let warning = if has_live_node {
+                Some(notices::zones_only(pool, nodes))
+            } else {
+                let has_daemon_sets = self.read_kinds.contains(&Kind::DaemonSet);
+                notices::template(&files, &published, nodes, has_daemon_sets)
+            };
+            chosen.warnings.extend(warning);
         }
+        if !unlisted.is_empty() {
+            chosen.warnings.push(notices::unlisted(unlisted, &listed));
+        } else if by_pool.is_empty() {
+            chosen.warnings.push(notices::unused());
+        } else if listed.is_empty() {
+            chosen.warnings.push(notices::no_status());
+        }
+        self.has_pools |= !by_pool.is_empty();
         chosen
     }
 
@@ -142,7 +153,7 @@ impl Builder {
         chosen: &mut ChosenNodes,
     ) {
         let old_name = &saved.node.metadata.name;
-        let name = format!("{old_name} in {}", saved.file);
+        let name = saved.display_name();
 
         let mut node = saved.node.clone();
         rename(&mut node, &name);
@@ -172,20 +183,6 @@ impl Builder {
             }
             chosen.pods.extend(self.entry(&pod));
         }
-
-        let caveat = if slices.is_empty() && chosen.knows_devices {
-            format!(
-                " It has no DRA devices, because no ResourceSlice has spec.nodeName {old_name}."
-            )
-        } else {
-            String::new()
-        };
-        let message = format!(
-            "Node group {} has no usable node, so its new nodes are assumed to match {name}.{caveat}",
-            saved.pool
-        );
-        let warning = Warning::new(WarningReason::AssumedSetting, message);
-        chosen.warnings.push(warning.with_objects([&*saved.pool]));
     }
 }
 
@@ -194,48 +191,60 @@ fn group_key<'a>(listed: &'a [AutoscalerGroup], node: &Meta, pool: String) -> Gr
     (pool, index.map(|index| listed[index].name.as_str()))
 }
 
-/// Returns the groups that have a Ready node which is not being removed.
-fn usable_groups<'a>(
-    live: &[NodeSource],
-    listed: &'a [AutoscalerGroup],
-    options: &Options,
-) -> BTreeSet<GroupKey<'a>> {
-    let usable = live.iter().filter(|source| {
-        let is_ready = Condition::find_true(&source.node.status.conditions, "Ready").is_some();
-        is_ready && !source.is_deleting()
-    });
-    usable
-        .filter_map(|source| {
-            let (pool, _) = source.pool(options)?;
-            Some(group_key(listed, &source.node.metadata, pool))
-        })
-        .collect()
-}
-
-/// A node whose group was not identified could be in any group of its pool.
-fn has_usable_node(usable: &BTreeSet<GroupKey<'_>>, (pool, group): &GroupKey<'_>) -> bool {
-    usable
+/// Returns the newest node. A node is Ready before its drivers have published their devices, so an older node of the
+/// same type wins if it has more drivers.
+fn newest<'a>(nodes: &[&'a SavedNode], published: &PublishedDevices<'_>) -> Option<&'a SavedNode> {
+    let created_at = |saved: &SavedNode| saved.node.metadata.creation_timestamp;
+    let newest = nodes.iter().max_by_key(|saved| created_at(saved))?;
+    nodes
         .iter()
-        .any(|(other_pool, other_group)| match group.zip(*other_group) {
-            Some((group, other_group)) => group == other_group,
-            None => pool == other_pool,
+        .copied()
+        .filter(|saved| is_same_type(&saved.node, &newest.node))
+        .max_by_key(|saved| {
+            let drivers = published.drivers_on(&saved.node.metadata.name);
+            (drivers.len(), created_at(saved))
         })
 }
 
-fn unlisted_warning(pools: BTreeSet<&str>) -> Option<Warning> {
-    let pools = Vec::from_iter(pools);
-    let message = format!(
-        "Belay ignores the saved nodes of {}, because Cluster Autoscaler's status lists no such node group.",
-        abbreviated_list(&pools)
-    );
-    (!pools.is_empty())
-        .then(|| Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(pools))
+fn is_same_type(one: &Node, other: &Node) -> bool {
+    one.metadata.labels.get(INSTANCE_TYPE) == other.metadata.labels.get(INSTANCE_TYPE)
+        && one.status.allocatable.get("cpu") == other.status.allocatable.get("cpu")
 }
 
-fn no_status_warning() -> Warning {
-    Warning::new(
-        WarningReason::GroupLimitUnknown,
-        "The input has no status of Cluster Autoscaler, so the groups in --node-template are assumed to still exist. \
-         Add the ConfigMap kube-system/cluster-autoscaler-status to the input.",
-    )
+/// An existing node of a group.
+struct LiveNode<'a> {
+    node: &'a Node,
+    key: GroupKey<'a>,
+    /// The node is Ready, and is not being removed.
+    is_usable: bool,
+}
+
+impl<'a> LiveNode<'a> {
+    fn all(
+        sources: &'a [NodeSource],
+        listed: &'a [AutoscalerGroup],
+        options: &Options,
+    ) -> Vec<Self> {
+        let in_group = |source: &'a NodeSource| {
+            let (pool, _) = source.pool(options)?;
+            let is_ready = Condition::find_true(&source.node.status.conditions, "Ready").is_some();
+            Some(Self {
+                node: &source.node,
+                key: group_key(listed, &source.node.metadata, pool),
+                is_usable: is_ready && !source.is_deleting(),
+            })
+        };
+        sources.iter().filter_map(in_group).collect()
+    }
+
+    /// Returns whether this node describes the group of a saved node. Even an unusable node shows that the group's type
+    /// has changed.
+    fn wins_over(&self, saved: &SavedNode, (pool, group): &GroupKey<'_>) -> bool {
+        let is_same_group = match group.zip(self.key.1) {
+            Some((group, own_group)) => group == own_group,
+            // A node whose group was not identified could be in any group of its pool.
+            None => *pool == self.key.0,
+        };
+        is_same_group && (self.is_usable || !is_same_type(self.node, &saved.node))
+    }
 }

@@ -24,6 +24,14 @@ pub(super) struct SavedNode {
     pub(super) node: Node,
     pub(super) pool: String,
     pub(super) file: String,
+    /// The file has ResourceSlices, so it would have those of this node.
+    pub(super) has_file_slices: bool,
+}
+
+impl SavedNode {
+    pub(super) fn display_name(&self) -> String {
+        format!("{} in {}", self.node.metadata.name, self.file)
+    }
 }
 
 impl SavedNodes {
@@ -50,6 +58,13 @@ impl SavedNodes {
         objects: Vec<Object>,
         options: &Options,
     ) -> Result<(), String> {
+        if objects.is_empty() {
+            return Err("the file has no Node, ResourceSlice or static pod".to_owned());
+        }
+        let has_file_slices = objects
+            .iter()
+            .any(|object| matches!(object, Object::ResourceSlice(_)));
+
         let mut first_problem = None;
         let mut has_template = false;
         for object in objects {
@@ -60,7 +75,12 @@ impl SavedNodes {
             let source = NodeSource::from_node(*node);
             match described_group(&source, options) {
                 Ok(pool) => {
-                    self.add_node(source.node, pool, file)?;
+                    self.add_node(SavedNode {
+                        node: source.node,
+                        pool,
+                        file: file.to_owned(),
+                        has_file_slices,
+                    })?;
                     has_template = true;
                 }
                 Err(problem) => {
@@ -78,25 +98,28 @@ impl SavedNodes {
         }
     }
 
-    fn add_node(&mut self, mut node: Node, pool: String, file: &str) -> Result<(), String> {
-        let name = node.metadata.name.clone();
-        if let Some(other) = self.nodes.get(&name)
-            && other.pool != pool
-        {
-            return Err(format!(
-                "node {name} is in group {pool}, but in group {} in {}; give the nodes different names",
-                other.pool, other.file
-            ));
+    fn add_node(&mut self, mut saved: SavedNode) -> Result<(), String> {
+        let name = saved.node.metadata.name.clone();
+        if let Some(other) = self.nodes.get(&name) {
+            if other.pool != saved.pool {
+                return Err(format!(
+                    "node {name} is in group {}, but in group {} in {}; give the nodes different names",
+                    saved.pool, other.pool, other.file
+                ));
+            }
+            if other.node.metadata.creation_timestamp > saved.node.metadata.creation_timestamp {
+                return Ok(());
+            }
         }
 
+        let node = &mut saved.node;
         // The last node of a group is often saved while it is being removed.
         node.metadata.deletion_timestamp = None;
         node.spec.unschedulable = false;
         node.spec
             .taints
             .retain(|taint| !REMOVING.contains(&&*taint.key) && taint.key != UNSCHEDULABLE);
-        let file = file.to_owned();
-        self.nodes.insert(name, SavedNode { node, pool, file });
+        self.nodes.insert(name, saved);
         Ok(())
     }
 

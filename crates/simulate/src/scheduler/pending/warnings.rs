@@ -79,7 +79,7 @@ impl Scheduler<'_> {
 
     fn unknown_groups(&self) -> Option<Warning> {
         let message = format!(
-            "Node groups that are scaled to zero are not in the input and were not considered. To check one, \
+            "Node groups that are scaled to zero and have no saved node were not considered. To check one, \
              {EMPTY_GROUP_ADVICE}."
         );
         let cluster = self.state.cluster;

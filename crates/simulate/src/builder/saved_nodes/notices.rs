@@ -1,0 +1,91 @@
+//! The warnings that state how the saved nodes are used.
+
+use std::collections::BTreeSet;
+
+use belay_core::eviction::Controller;
+use belay_core::wording::abbreviated_list;
+use belay_objects::{Annotations, AutoscalerGroup};
+use belay_plan_types::{Warning, WarningReason};
+
+use super::files::{SavedNode, SavedNodes};
+use crate::new_node::published::PublishedDevices;
+
+/// Names the node that a pool's new nodes match, and what its file does not show.
+pub(super) fn template(
+    files: &SavedNodes,
+    published: &PublishedDevices<'_>,
+    nodes: &[&SavedNode],
+    has_daemon_sets: bool,
+) -> Option<Warning> {
+    // `ReferenceNode::select` has the same order.
+    let saved = nodes.iter().min_by_key(|saved| {
+        let created_at = saved.node.metadata.creation_timestamp;
+        (std::cmp::Reverse(created_at), saved.display_name())
+    })?;
+    let name = &saved.node.metadata.name;
+    let pods = files
+        .pods
+        .values()
+        .filter(|pod| pod.spec.node_name == *name);
+    let controllers: Vec<Controller> = pods.map(|pod| pod.eviction_state().controller).collect();
+
+    let mut sentences = vec![format!(
+        "Node group {} has no usable node, so its new nodes are assumed to match {}.",
+        saved.pool,
+        saved.display_name()
+    )];
+    if saved.has_file_slices && published.slices_for_node(name).is_empty() {
+        sentences.push(format!(
+            "It has no DRA devices, because no ResourceSlice has spec.nodeName {name}."
+        ));
+    }
+    if controllers.is_empty() {
+        sentences.push("The file has none of its pods, so no static pods are assumed.".to_owned());
+    }
+    if !has_daemon_sets && controllers.contains(&Controller::DaemonSet) {
+        sentences.push(
+            "Its saved DaemonSet pods are not counted, so add the cluster's DaemonSets to the input.".to_owned(),
+        );
+    }
+    let warning = Warning::new(WarningReason::AssumedSetting, sentences.join(" "));
+    Some(warning.with_objects([&*saved.pool]))
+}
+
+/// A pool has one reference node, even if it has a group for each zone.
+pub(super) fn zones_only(pool: &str, nodes: &[&SavedNode]) -> Warning {
+    let names: Vec<String> = nodes.iter().map(|saved| saved.display_name()).collect();
+    let message = format!(
+        "Node group {pool} has a usable node in another zone, which all its new nodes are assumed to match. Belay takes \
+         only the zone from {}.",
+        abbreviated_list(&names)
+    );
+    Warning::new(WarningReason::AssumedSetting, message).with_objects([pool])
+}
+
+pub(super) fn unused() -> Warning {
+    Warning::new(
+        WarningReason::AssumedSetting,
+        "Belay does not use --node-template, because each of its nodes is in a group that has a live node.",
+    )
+}
+
+pub(super) fn unlisted(pools: BTreeSet<&str>, listed: &[AutoscalerGroup]) -> Warning {
+    let pools = Vec::from_iter(pools);
+    let groups: Vec<&str> = listed.iter().map(|group| &*group.name).collect();
+    let message = format!(
+        "Belay ignores the saved nodes of {}, because Cluster Autoscaler's status lists only {}. If a saved node belongs \
+         to one of those, annotate it with {}: GROUP.",
+        abbreviated_list(&pools),
+        abbreviated_list(&groups),
+        Annotations::AUTOSCALER_GROUP
+    );
+    Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(pools)
+}
+
+pub(super) fn no_status() -> Warning {
+    Warning::new(
+        WarningReason::GroupLimitUnknown,
+        "The input has no status of Cluster Autoscaler, so the groups in --node-template are assumed to still exist. \
+         Add the ConfigMap kube-system/cluster-autoscaler-status to the input.",
+    )
+}
