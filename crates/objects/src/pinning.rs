@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::HOSTNAME;
+use belay_core::labels::{HOSTNAME, OS};
 
 use crate::pod_affinity::{Affinity, Expression, NodeSelector, NodeTerm};
 use crate::storage::PersistentVolumeSpec;
@@ -68,7 +68,12 @@ impl NodeConstraint {
 
     /// Returns whether a pod with this constraint can be pinned, so that its volumes and the nodes must be read.
     pub fn can_pin(&self, has_claims: bool) -> bool {
-        has_claims || self.name.is_some() || !self.labels.is_empty()
+        // Most charts select Linux, which excludes no node in most clusters.
+        let selects_nodes = self
+            .labels
+            .iter()
+            .any(|(key, values)| key != OS || !values.contains("linux"));
+        has_claims || self.name.is_some() || selects_nodes
     }
 
     /// Returns whether the constraint has this node's name, so that no other node must be checked. CSI drivers for local

@@ -67,3 +67,16 @@ fn name_is_required_only_if_every_term_specifies_it() {
         );
     }
 }
+
+#[test]
+fn selecting_only_linux_pins_no_pod() {
+    for (selector, can_pin) in [
+        (json!({OS: "linux"}), false),
+        (json!({OS: "windows"}), true),
+        (json!({OS: "linux", "pool": "gpu"}), true),
+    ] {
+        let labels = serde_json::from_value(selector.clone()).unwrap();
+        let constraint = NodeConstraint::new(&labels, &Affinity::default());
+        assert_eq!(constraint.can_pin(false), can_pin, "{selector}");
+    }
+}
