@@ -14,7 +14,7 @@ use jiff::SignedDuration;
 use super::hold_status::release;
 use super::plan::{Input, Plan};
 use super::situation::Workload;
-use crate::drain::is_requested_by_karpenter;
+use crate::evictors::KARPENTER;
 use crate::policy::Settings;
 use crate::view::hold::{HoldView, Outcome, Phase};
 use crate::view::{PodView, Strategy};
@@ -70,7 +70,7 @@ fn is_repeated(
     victim: &PodView,
 ) -> bool {
     let would_overlap = workload.deployment.strategy != Strategy::Recreate;
-    if hold.status.phase != Phase::Pending || !is_requested_by_karpenter(hold) || !would_overlap {
+    if hold.status.phase != Phase::Pending || !is_for_karpenter(hold) || !would_overlap {
         return false;
     }
     let Some(removal) = workload.node_removals.get(&*hold.spec.victim_node) else {
@@ -81,6 +81,11 @@ fn is_repeated(
         .filter(|second| victim.created_at.as_second() >= second.spec.requested_at.as_second())
         .flat_map(|second| handovers_before(input, second))
         .any(|first| removal.node_created_at.as_second() >= first.spec.requested_at.as_second())
+}
+
+/// A handover that starts before the eviction request (`trigger: OnDoom`) continues a cycle too.
+fn is_for_karpenter(hold: &HoldView) -> bool {
+    hold.spec.client() == Some(&KARPENTER)
 }
 
 /// Returns Karpenter's handovers from other nodes that ended shortly before this hold started.
@@ -95,7 +100,7 @@ fn handovers_before<'a>(
             .released_at
             .map(|at| hold.spec.requested_at.duration_since(at));
         earlier.status.outcome == Some(Outcome::HandedOver)
-            && is_requested_by_karpenter(earlier)
+            && is_for_karpenter(earlier)
             && earlier.spec.victim_node != hold.spec.victim_node
             && pause.is_some_and(|pause| (SignedDuration::ZERO..=MAX_PAUSE).contains(&pause))
     })

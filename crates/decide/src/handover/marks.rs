@@ -20,7 +20,7 @@ use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
 use crate::action::Action;
-use crate::evictors::{KARPENTER, ScaleUpExemption};
+use crate::evictors::{self, KARPENTER, ScaleUpExemption};
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{DoNotDisruptMark, HoldMark, PodView};
 
@@ -147,17 +147,18 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         return None;
     }
 
-    // Karpenter does not evict a pod that has a lease. Another client may have canceled its drain.
+    if !released.has_lease() {
+        return None;
+    }
+
+    // Karpenter does not evict a pod that has a lease, so Belay must evict the pod or end the lease.
     let can_evict = input
         .protection
         .is_some_and(|protection| protection.settings.can_evict_pods());
-    match (
-        released.has_lease(),
-        can_evict && released.is_drained_by_karpenter(),
-    ) {
-        (true, true) => Some(released.eviction()),
-        (true, false) => Some(do_not_disrupt::remove_lease(victim)),
-        (false, _) => None,
+    if can_evict && released.would_karpenter_evict() {
+        Some(released.eviction())
+    } else {
+        Some(do_not_disrupt::remove_lease(victim))
     }
 }
 
@@ -216,6 +217,13 @@ impl ReleasedPod<'_> {
         removal.is_some_and(|removal| removal.tainted_by == Some(&KARPENTER))
     }
 
+    /// A user's canceled drain of a node that Karpenter has only tainted looks like a managed Karpenter. A pod without a
+    /// replacement is therefore evicted only for a known user name.
+    fn would_karpenter_evict(&self) -> bool {
+        let is_known_client = evictors::recognize(&self.hold.spec.evictor) == Some(&KARPENTER);
+        self.is_drained_by_karpenter() && (is_known_client || self.is_handed_over())
+    }
+
     fn has_lease(&self) -> bool {
         let end = self
             .pod
@@ -230,7 +238,9 @@ impl ReleasedPod<'_> {
             .pod
             .do_not_disrupt
             .and_then(DoNotDisruptMark::other_end);
-        end.is_some_and(|end| self.now < end) && self.is_drained_by_karpenter()
+        end.is_some_and(|end| self.now < end)
+            && self.is_drained_by_karpenter()
+            && !is_drained(self.pod)
     }
 
     fn eviction(&self) -> Action {

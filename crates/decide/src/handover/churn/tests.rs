@@ -1,8 +1,8 @@
 use crate::node_removal::NodeRemoval;
-use crate::policy::Mode;
+use crate::policy::{Mode, Trigger};
 use crate::testing::{KARPENTER_USER, OLD, Scene, after, cordoned_long_ago, hold};
 use crate::view::Strategy;
-use crate::view::hold::{HoldView, Outcome, Phase};
+use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 
 /// Returns a completed handover that Karpenter requested at this second, and that took 50 seconds.
 fn handover(node: &str, second: i64) -> HoldView {
@@ -57,24 +57,30 @@ fn only_the_third_handover_of_a_cycle_is_skipped() {
             it.is_karpenter_outdated = None;
             it.settings().disabled = vec![Mode::Scale, Mode::Detach];
         }),
+        skipped("no request yet", |it| {
+            it.settings().trigger = Trigger::OnNodeRemoval;
+            it.holds[0].spec.trigger = HoldTrigger::NodeRemoval;
+            it.holds[0].spec.evictor.clear();
+            it.holds[0].spec.tainted_by = Some(&crate::evictors::KARPENTER);
+        }),
         started("leases work", |it| it.is_karpenter_outdated = Some(false)),
         started("the first handover", |it| it.holds.truncate(1)),
         started("the second handover", |it| it.holds.truncate(2)),
         started("another client", |it| {
-            it.holds[0].spec.evictor = "drainer".into()
+            it.holds[0].spec.evictor = "drainer".into();
         }),
         started("another client before", |it| {
-            it.holds[1].spec.evictor = "drainer".into()
+            it.holds[1].spec.evictor = "drainer".into();
         }),
         started("the last one was skipped", |it| {
-            it.holds[1].status.outcome = Some(Outcome::Failed)
+            it.holds[1].status.outcome = Some(Outcome::Failed);
         }),
         started("an old node", |it| {
-            it.removals.get_mut("node-1").unwrap().node_created_at = after(-141)
+            it.removals.get_mut("node-1").unwrap().node_created_at = after(-141);
         }),
         started("an old pod", |it| it.victim().created_at = after(-71)),
         started("two pods of one node", |it| {
-            it.holds[2].spec.victim_node = "second".into()
+            it.holds[2].spec.victim_node = "second".into();
         }),
         started("a long pause", |it| it.holds[2] = handover("first", -421)),
         started("Recreate", |it| it.deployment.strategy = Strategy::Recreate),

@@ -296,6 +296,13 @@ fn released_pod_is_evicted_before_its_lease_ends() {
             ..usual
         },
         Case {
+            name: "an unknown client can have canceled its drain",
+            outcome: Outcome::Expired,
+            change: |it| it.holds[0].spec.evictor = "unknown".into(),
+            writes: &[REMOVE],
+            ..usual
+        },
+        Case {
             name: "no permission to evict",
             mode: Mode::Restart,
             outcome: Outcome::Expired,

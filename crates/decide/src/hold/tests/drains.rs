@@ -32,7 +32,7 @@ fn request_after_abandon_after_gets_new_deadline() {
             ..memory
         });
     });
-    for (name, case, deadline) in [
+    let table = vec![
         (
             "the request arrives within abandonAfter",
             expired(360),
@@ -93,7 +93,8 @@ fn request_after_abandon_after_gets_new_deadline() {
             request_after_release(Outcome::NotNeeded, 60),
             None,
         ),
-    ] {
+    ];
+    for (name, case, deadline) in table {
         let decision = case.decide();
         assert_eq!(
             decision.answer.held().map(|held| held.deadline),
