@@ -1231,7 +1231,7 @@ spec:
         variables.isController && (variables.resource in ["nodes", "nodeclaims"] ? variables.isInExecutedPool
         : !(request.?namespace.orValue("") in ["belay-system","kube-system"]))
     - name: keys
-      expression: "dyn({\"deployments\":{\"annotation belay.dev/handovers\":true,\"annotation belay.dev/surge\":true,\"label belay.dev/min-ready-seconds\":true,\"label belay.dev/surge\":true},\"horizontalpodautoscalers\":{\"annotation belay.dev/surge\":true},\"nodeclaims\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false},\"nodes\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false,\"label node.kubernetes.io/exclude-from-external-load-balancers\":false},\"pods\":{\"annotation belay.dev/busy-since\":false,\"annotation belay.dev/detached-from\":true,\"annotation belay.dev/detached-since\":true,\"annotation belay.dev/held-annotations\":true,\"annotation belay.dev/managed\":true,\"annotation cluster-autoscaler.kubernetes.io/pod-scale-up-delay\":true,\"annotation cluster-autoscaler.kubernetes.io/safe-to-evict\":true,\"annotation controller.kubernetes.io/pod-deletion-cost\":true,\"annotation descheduler.alpha.kubernetes.io/prefer-no-eviction\":false,\"annotation karpenter.sh/do-not-disrupt\":false,\"label autoscaling.cast.ai/removal-disabled\":false,\"label belay.dev/busy\":false,\"label belay.dev/detached\":true,\"label belay.dev/held\":true,\"label spotinst.io/restrict-scale-down\":false},\"rollouts\":{\"annotation belay.dev/surge\":true,\"label belay.dev/surge\":true},\"scaledobjects\":{\"annotation belay.dev/surge\":true}})[?variables.resource].orValue({})"
+      expression: "dyn({\"deployments\":{\"annotation belay.dev/handovers\":true,\"annotation belay.dev/surge\":true,\"label belay.dev/min-ready-seconds\":true,\"label belay.dev/surge\":true},\"horizontalpodautoscalers\":{\"annotation belay.dev/surge\":true},\"nodeclaims\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false},\"nodes\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false,\"label node.kubernetes.io/exclude-from-external-load-balancers\":false},\"pods\":{\"annotation belay.dev/busy-since\":false,\"annotation belay.dev/detached-from\":true,\"annotation belay.dev/detached-since\":true,\"annotation belay.dev/held-annotations\":true,\"annotation belay.dev/managed\":true,\"annotation belay.dev/replaced-do-not-disrupt\":true,\"annotation cluster-autoscaler.kubernetes.io/pod-scale-up-delay\":true,\"annotation cluster-autoscaler.kubernetes.io/safe-to-evict\":true,\"annotation controller.kubernetes.io/pod-deletion-cost\":true,\"annotation descheduler.alpha.kubernetes.io/prefer-no-eviction\":false,\"annotation karpenter.sh/do-not-disrupt\":false,\"label autoscaling.cast.ai/removal-disabled\":false,\"label belay.dev/busy\":false,\"label belay.dev/detached\":true,\"label belay.dev/held\":true,\"label spotinst.io/restrict-scale-down\":false},\"rollouts\":{\"annotation belay.dev/surge\":true,\"label belay.dev/surge\":true},\"scaledobjects\":{\"annotation belay.dev/surge\":true}})[?variables.resource].orValue({})"
     - name: extraKeys
       expression: "dyn(request.?namespace.orValue('') == 'kube-system' && variables.resource != 'pods/status' ? [] : [])"
     - name: hasRecord
@@ -1250,14 +1250,25 @@ spec:
         || variables.hasRecord && ("annotation " + key) in variables.keys && key in variables.annotationsBefore
         && (key.startsWith("belay.dev/") || !(key in variables.annotationsAfter))
         )).map(key, "annotation " + string(key))
-    # A Detach handover sets do-not-disrupt to a duration, and renews only the value that it has recorded.
+    # A handover sets do-not-disrupt to a duration. It renews its own value, records any other, and never replaces "true".
+    - name: doNotDisruptBefore
+      expression: variables.annotationsBefore[?"karpenter.sh/do-not-disrupt"]
+    - name: doNotDisruptAfter
+      expression: variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"]
+    - name: hasLease
+      expression: >-
+        ("karpenter.sh/do-not-disrupt=" + string(variables.doNotDisruptBefore.orValue("")))
+        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(",")
     - name: leases
       expression: >-
         variables.resource == "pods" && variables.mayStart && true
-        && string(variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"].orValue("")).matches("^[0-9]+s$")
-        && (!("karpenter.sh/do-not-disrupt" in variables.annotationsBefore)
-        || ("karpenter.sh/do-not-disrupt=" + string(variables.annotationsBefore["karpenter.sh/do-not-disrupt"]))
-        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(","))
+        && string(variables.doNotDisruptAfter.orValue("")).matches("^[0-9]+s$")
+        && variables.doNotDisruptBefore.orValue("") != "true"
+        && (variables.hasLease || variables.doNotDisruptBefore == variables.annotationsAfter[?"belay.dev/replaced-do-not-disrupt"])
+    - name: restores
+      expression: >-
+        variables.resource == "pods" && variables.hasLease && variables.doNotDisruptAfter.orValue("") != "true"
+        && variables.doNotDisruptAfter == variables.annotationsBefore[?"belay.dev/replaced-do-not-disrupt"]
     # The keys that Belay changes on objects that it otherwise does not modify.
     - name: exceptions
       expression: >-
@@ -1268,7 +1279,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
-        + (variables.leases ? ["annotation karpenter.sh/do-not-disrupt"] : [])
+        + (variables.leases || variables.restores ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-
         {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",
