@@ -124,9 +124,15 @@ impl Emptying {
         self.add_departures(cx, record, arrivals.judged)?;
 
         // The wait overlaps the drain. It pauses only the pinned pods and the command.
-        if let Err(Pause::Stop(stop)) = self.await_load_balancers(cx) {
+        let mut clearance = self.await_load_balancers(cx);
+        // After a crash, it starts again while the pinned pods are down. An unhealthy node must not add its minute to that.
+        if matches!(clearance, Err(Pause::Waiting(_))) && !record.stranded.is_empty() {
+            clearance = self.await_healthy_nodes(cx);
+        }
+        if let Err(Pause::Stop(stop)) = clearance {
             return Err(Pause::Stop(stop));
         }
+
         if self.departures.remaining().next().is_some() {
             self.completion = None;
             return Err(Pause::Waiting(self.take_steps(cx, record)?));
@@ -164,7 +170,10 @@ impl Emptying {
             ));
         }
         self.await_load_balancers(cx)?;
+        self.await_healthy_nodes(cx)
+    }
 
+    fn await_healthy_nodes(&mut self, cx: &mut Context<'_>) -> Flow {
         let health = health::await_healthy(cx);
         match health {
             Ok(()) => self.held_since = None,

@@ -23,6 +23,7 @@ const RARE_SEEDS: &[u64] = &[
     41213, // A Job arrives while its node is being cordoned.
     70846, // A run continues before a StatefulSet has recreated its evicted pod.
     80938, // The node of a detached pod is deleted after a crash.
+    82393, // A finished node fails during a repeated wait for load balancers.
 ];
 
 /// Something that at least one fixed seed must reach.
