@@ -63,14 +63,13 @@ impl Dispatcher {
             self.timer.since = cx.now;
         }
 
-        let was_blocked = std::mem::take(&mut self.is_blocked);
         let Err(pause) = self.start_next(cx, nodes) else {
             self.reset(cx);
             return;
         };
-        // `is_blocked` remains set while the attempt is pending, even if a later delay is not blocked.
-        if was_blocked && matches!(pause, Pause::Pending) {
-            self.is_blocked = true;
+        // A wait for a finding or a Job sets `timer.waits` directly and is pending, so these waits have another cause.
+        if matches!(pause, Pause::Waiting(_)) {
+            self.is_blocked = false;
         }
 
         if let Some(stop) = self.timer.note(pause) {
@@ -233,7 +232,11 @@ impl Dispatcher {
 
     /// Returns the queued nodes that wait for no Job, up to the first waiting node that cannot be overtaken. Waits for
     /// the Jobs if no node can start.
-    fn candidates<'n>(&mut self, cx: &Context<'_>, nodes: &'n [NodeRun]) -> Flow<Vec<&'n NodeRun>> {
+    fn candidates<'n>(
+        &mut self,
+        cx: &mut Context<'_>,
+        nodes: &'n [NodeRun],
+    ) -> Flow<Vec<&'n NodeRun>> {
         let mut queue: Vec<&NodeRun> = nodes.iter().filter(|node| node.phase.is_queued()).collect();
         queue.sort_by_key(|node| node.phase != Phase::AwaitingJobs);
 
@@ -249,9 +252,11 @@ impl Dispatcher {
         if candidates.is_empty()
             && let Some(first) = queue.first()
         {
+            self.abandon_attempt(cx);
             self.node.clone_from(&first.name);
             self.is_blocked = true;
-            return Err(Pause::Waiting(first.running_jobs(cx)));
+            self.timer.waits = first.running_jobs(cx);
+            return Err(Pause::Pending);
         }
         Ok(candidates)
     }

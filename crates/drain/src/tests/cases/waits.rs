@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{Case, SLEEP, check, database, web};
 use crate::tests::flags::Flags;
-use crate::tests::scenario::{FOREVER, Fault};
+use crate::tests::scenario::{FOREVER, Fault, Maintenance};
 use crate::tests::workload::Workload;
 
 fn search() -> Workload {
@@ -140,6 +140,47 @@ fn closed_budget_is_awaited() {
             ..Case::default()
         },
     ]);
+}
+
+/// After a reboot, `n1` finishes in the second step of a second. The wait before `n2` then expires one second before the
+/// wait for the replacement of `db` stops the run.
+#[test]
+fn node_that_is_no_longer_blocked_is_not_skipped() {
+    check(&[Case {
+        name: "wait for a recovery follows a finding",
+        workloads: vec![
+            database("n1").pinned().startup(250),
+            Workload::stateful_set("queue", &["n2"]),
+        ],
+        flags: Flags {
+            skip_blocked: true,
+            timeout: 120,
+            ..Flags::named(&["n1", "n2"])
+                .exec(Maintenance::FAST_REBOOT)
+                .accept("restarts")
+        },
+        incidents: vec![
+            Fault::CloseBudget {
+                workload: "queue",
+                seconds: FOREVER,
+            }
+            .at("n1 Drained"),
+            Fault::FailProbes {
+                workload: "queue",
+                seconds: FOREVER,
+            }
+            .at("n2 Waiting*Budget")
+            .delayed(10),
+        ],
+        exit_codes: &[5],
+        lines: &[
+            "n2 Waiting*Budget",
+            "n2 Waiting*cannot lose more pods",
+            "exit with 5*exceeded --timeout",
+        ],
+        absent: &["NodeSkipped"],
+        ..Case::default()
+    }]);
 }
 
 #[test]
