@@ -85,11 +85,7 @@ pub(super) fn is_completed(pod: &Pod) -> bool {
 }
 
 /// Returns the worst harm that the findings show for a workload on a node.
-pub(super) fn forecast_harm(
-    findings: &[Finding],
-    workload: &WorkloadId,
-    node: &str,
-) -> AcceptedHarm {
+fn forecast_harm(findings: &[Finding], workload: &WorkloadId, node: &str) -> AcceptedHarm {
     findings
         .iter()
         .filter(|finding| {
@@ -136,6 +132,12 @@ fn expectation(cx: &Context<'_>, plan: &NodePlan, id: &WorkloadId, pod: &Pod) ->
         are_restarts_accepted: flags.covers_all_downtime() || flags.restarts,
         first_harm: forecast_harm(&first_plan.forecast.findings, id, &plan.node),
     }
+}
+
+/// Returns whether the forecasts or the flags accept an outage of the pod's workload.
+pub(super) fn is_outage_accepted(cx: &Context<'_>, plan: &NodePlan, pod: &Pod) -> bool {
+    let harm = forecast_harm(&plan.findings, &pod.workload, &plan.node);
+    expectation(cx, plan, &pod.workload, pod).consent(harm) == AcceptedHarm::Outage
 }
 
 /// Returns whether the pod runs a Job whose interruption is not accepted. A forecast has no finding for a Job that is

@@ -44,6 +44,7 @@ pub(super) struct Workload {
     pub(super) is_pinned: bool,
     /// The first pods have a `nodeName`, so they start on a cordoned node too.
     pub(super) is_bound: bool,
+    pub(super) tolerates_cordon: bool,
     pub(super) has_volume: bool,
     pub(super) millicores: u32,
     pub(super) startup: Seconds,
@@ -68,6 +69,7 @@ impl Workload {
             nodes: nodes.to_vec(),
             is_pinned: false,
             is_bound: false,
+            tolerates_cordon: false,
             has_volume: false,
             millicores: 10,
             startup: 10,

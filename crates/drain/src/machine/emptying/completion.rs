@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use belay_core::wording::list_at_most;
-use belay_decide::order::AcceptedHarm;
 use belay_decide::view::STALL_WAIT;
 use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
@@ -11,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::evictable;
 use crate::event::WaitMessage;
 use crate::machine::context::Context;
-use crate::machine::departures::forecast_harm;
+use crate::machine::departures::is_outage_accepted;
 use crate::machine::handovers;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::recheck::NodePlan;
@@ -149,8 +148,8 @@ fn check_cordon(cx: &Context<'_>, name: &str) -> Flow {
     Ok(())
 }
 
-/// Warns about the replacements that ignore the cordon. Fails if `--exec` would cause an outage that the node's
-/// forecast does not show.
+/// Warns about the replacements that ignore the cordon. Fails if `--exec` would cause an outage that the user
+/// has not accepted.
 fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Pod>]) -> Flow {
     for pod in returned.iter().filter(|pod| pod.is_serving()) {
         let workload = &pod.workload;
@@ -158,9 +157,7 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
             .cache
             .active_pods(workload)
             .any(|other| other.is_ready() && !other.is_on(&plan.node));
-        let is_accepted =
-            forecast_harm(&plan.findings, workload, &plan.node) == AcceptedHarm::Outage;
-        if cx.has_exec() && !has_sibling && !is_accepted {
+        if cx.has_exec() && !has_sibling && !is_outage_accepted(cx, plan, pod) {
             return Err(Pause::failed(format!(
                 "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready pod. {}",
                 pod.name(),

@@ -121,3 +121,48 @@ fn late_pod_gets_its_handover() {
         },
     ]);
 }
+
+/// The replacement starts on the cordoned node, and the other pods fail before the command.
+fn last_ready_pod_returns_to_the_node() -> Case {
+    let replacement_is_ready = "pod api-new* is ready on n1";
+    Case {
+        nodes: &["n1", "n2"],
+        workloads: vec![Workload {
+            tolerates_cordon: true,
+            ..Workload::deployment("api", &["n1", "n2", "n2"]).shutdown(40)
+        }],
+        incidents: vec![
+            Fault::BlockStarts {
+                workload: "api",
+                seconds: 60,
+            }
+            .at(replacement_is_ready),
+            Fault::DeletePod {
+                workload: "api",
+                node: "n2",
+            }
+            .at(replacement_is_ready),
+        ],
+        ..Case::default()
+    }
+}
+
+#[test]
+fn outage_of_a_returned_pod_needs_its_flag() {
+    check(&[
+        Case {
+            name: "restarts do not cover an unpredicted outage of several replicas",
+            flags: Flags::named(&["n1"]).exec(SLEEP).accept("restarts"),
+            exit_codes: &[5],
+            lines: &["exit with 5*tolerates the cordon"],
+            absent: &["ExecStarted"],
+            ..last_ready_pod_returns_to_the_node()
+        },
+        Case {
+            name: "--accept specifies the workload",
+            flags: Flags::named(&["n1"]).exec(SLEEP).accept("shop/api"),
+            lines: &["Warning*ignore the cordon", "n1 ExecStarted"],
+            ..last_ready_pod_returns_to_the_node()
+        },
+    ]);
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use belay_core::taints::UNSCHEDULABLE;
 use serde_json::{Value, json};
 
 use super::{ModelPod, timestamp};
@@ -72,6 +73,9 @@ pub(super) fn pod_spec(workload: &Workload) -> Value {
     }
     if workload.is_agent() {
         spec["tolerations"] = json!([{"operator": "Exists"}]);
+    }
+    if workload.tolerates_cordon {
+        spec["tolerations"] = json!([{"key": UNSCHEDULABLE, "operator": "Exists"}]);
     }
     if workload.is_pinned {
         spec["nodeSelector"] = json!({"kubernetes.io/hostname": workload.nodes[0]});

@@ -1,14 +1,20 @@
 //! A scheduler that chooses randomly among the feasible nodes with the fewest pods of the workload. A pre-pull pod
 //! outweighs that.
 
+use belay_core::taints::UNSCHEDULABLE;
+
 use super::pod::Stage;
 use super::{Model, ModelNode};
 use crate::tests::workload::Workload;
 
 impl Model {
     pub(crate) fn fits(&self, workload: &Workload, node: &ModelNode) -> bool {
-        let is_schedulable =
-            !node.is_cordoned && node.taints.is_empty() && !node.is_control_plane();
+        let is_tolerated = if workload.tolerates_cordon {
+            node.taints.iter().all(|taint| *taint == UNSCHEDULABLE)
+        } else {
+            !node.is_cordoned && node.taints.is_empty()
+        };
+        let is_schedulable = is_tolerated && !node.is_control_plane();
         let is_selected = !workload.is_pinned || workload.nodes[0] == node.name;
         let used: u32 = self
             .pods_on(&node.name)

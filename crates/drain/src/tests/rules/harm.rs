@@ -7,16 +7,16 @@ use super::{NOTICE, Referee, is_known_to_serve};
 use crate::tests::model::{Model, ModelNode, ModelPod};
 use crate::tests::workload::{Kind, Strategy};
 
-/// Returns whether only agents and completed pods remain on the node, and no volume.
+/// Returns whether only agents, completed pods and pods that tolerate the cordon remain on the node, and no volume.
 pub(super) fn is_empty(node: &str, model: &Model) -> bool {
     let has_volume = model
         .attachments
         .iter()
         .any(|attachment| attachment.node == node);
     !has_volume
-        && model
-            .pods_on(node)
-            .all(|pod| pod.workload.is_agent() || pod.is_terminal())
+        && model.pods_on(node).all(|pod| {
+            pod.workload.is_agent() || pod.is_terminal() || pod.workload.tolerates_cordon
+        })
 }
 
 pub(super) fn check_node_is_drained(node: &ModelNode, model: &Model) -> anyhow::Result<()> {
