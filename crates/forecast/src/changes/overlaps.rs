@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_simulate::drain::BudgetIndex;
 
+use super::manifest::has_selector;
 use crate::facts::WorkloadKind;
 use crate::inventory::Inventory;
+
+type Labels = BTreeMap<String, String>;
 
 /// What the workloads of one budget have in common.
 #[derive(Clone, Copy)]
@@ -29,7 +32,9 @@ pub(super) struct Overlaps<'a> {
     selected: Vec<SelectedWorkloads>,
     /// The number of budgets and scalable workloads with each namespace and name.
     names: HashMap<[&'a str; 2], u32>,
-    /// The workloads whose first pod has a namespace, label key and value, in ascending order.
+    /// The labels of the first pod of each workload that has one, by namespace and workload.
+    labels: HashMap<&'a str, BTreeMap<usize, Labels>>,
+    /// The workloads whose first pod has a namespace, label key and value.
     by_label: HashMap<[&'a str; 3], Vec<usize>>,
 }
 
@@ -45,6 +50,7 @@ impl<'a> Overlaps<'a> {
             names.insert([&meta.namespace, &meta.name], 1);
         }
 
+        let mut labels: HashMap<&str, BTreeMap<usize, Labels>> = HashMap::new();
         let mut by_label: HashMap<[&str; 3], Vec<usize>> = HashMap::new();
         for (index, workload) in inventory.workloads.iter().enumerate() {
             if workload.kind.resource().is_some() {
@@ -55,18 +61,26 @@ impl<'a> Overlaps<'a> {
             let Some(first_pod) = inventory.members(index).first() else {
                 continue;
             };
+
+            let mut pod_labels = Labels::new();
             for (key, value) in inventory.model.labels(*first_pod) {
+                pod_labels.insert(key.to_owned(), value.to_owned());
                 by_label
                     .entry([&workload.namespace, key, value])
                     .or_default()
                     .push(index);
             }
+            labels
+                .entry(workload.namespace.as_str())
+                .or_default()
+                .insert(index, pod_labels);
         }
 
         Self {
             inventory,
             selected,
             names,
+            labels,
             by_label,
         }
     }
@@ -76,7 +90,7 @@ impl<'a> Overlaps<'a> {
     }
 
     /// Returns whether the workload is scalable, its name is free for a budget, and its selector matches no other
-    /// workload. Only `matchLabels` and each workload's first pod are compared, so a selector without labels passes.
+    /// workload. Only each workload's first pod is compared. An unknown selector passes.
     pub(super) fn can_create_budget(&self, index: usize) -> bool {
         let workload = &self.inventory.workloads[index];
         let namespace = workload.namespace.as_str();
@@ -85,24 +99,31 @@ impl<'a> Overlaps<'a> {
             return false;
         }
 
-        // The selector matches the workloads that are in the list of each of its labels.
-        let lists: Vec<&[usize]> = workload
+        !has_selector(self.inventory, index) || !self.selects_another_workload(index)
+    }
+
+    fn selects_another_workload(&self, index: usize) -> bool {
+        let workload = &self.inventory.workloads[index];
+        let namespace = workload.namespace.as_str();
+        let Some(labels) = self.labels.get(namespace) else {
+            return false;
+        };
+
+        // Only a workload with the selector's rarest label can match, which avoids a scan of the namespace.
+        let with_rarest_label = workload
             .selector
             .match_labels
             .iter()
             .map(|(key, value)| self.by_label.get(&[namespace, key, value]))
             .map(|list| list.map_or(&[][..], Vec::as_slice))
-            .collect();
-        let shortest = lists
-            .iter()
-            .copied()
-            .min_by_key(|list| list.len())
-            .unwrap_or_default();
+            .min_by_key(|list| list.len());
+
         let is_selected =
-            |other: &usize| lists.iter().all(|list| list.binary_search(other).is_ok());
-        !shortest
-            .iter()
-            .any(|other| *other != index && is_selected(other))
+            |other: &usize| *other != index && workload.selector.matches(&labels[other]);
+        match with_rarest_label {
+            Some(workloads) => workloads.iter().any(is_selected),
+            None => labels.keys().any(is_selected),
+        }
     }
 }
 

@@ -214,3 +214,46 @@ fn handover_is_no_fix_if_the_replacement_must_join_the_held_pod_in_a_zone_withou
         );
     }
 }
+
+#[test]
+fn budget_is_created_only_if_its_expressions_select_no_other_workload() {
+    struct Case {
+        selector: serde_json::Value,
+        gets_budget: bool,
+    }
+
+    let app_in = |values: &[&str]| json!([{"key": "app", "operator": "In", "values": values}]);
+    let cases = [
+        Case {
+            selector: json!({"matchExpressions": app_in(&["web"])}),
+            gets_budget: true,
+        },
+        Case {
+            selector: json!({"matchExpressions": app_in(&["web", "canary"])}),
+            gets_budget: false,
+        },
+        Case {
+            selector: json!({"matchLabels": {"tier": "front"}, "matchExpressions": app_in(&["web"])}),
+            gets_budget: true,
+        },
+    ];
+    for case in cases {
+        let selector = serde_json::from_value(case.selector.clone()).unwrap();
+        let forecast = Cluster {
+            pod_overrides: Some(json!({"metadata": {"labels": {"tier": "front"}}})),
+            ..Cluster::new(3)
+        }
+        .web(&[1, 2])
+        .workload(Deployment, "canary", &[2, 3])
+        .with(|facts| facts.workloads[0].selector = selector)
+        .drain(&[]);
+
+        let fix = &finding_of(&forecast, "/web").fix;
+        assert_eq!(
+            fix.contains("create pdb"),
+            case.gets_budget,
+            "{}: {fix}",
+            case.selector
+        );
+    }
+}
