@@ -17,6 +17,7 @@ const FORECAST_SECTIONS: [(&str, &[&str]); 3] = [
         &[
             "enabled",
             "excludedNamespaces",
+            "pinnedPodsLast",
             "defaultPolicy",
             "restart",
             "scale",

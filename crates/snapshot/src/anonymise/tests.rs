@@ -253,3 +253,20 @@ fn scope_and_enabled_methods_are_kept_for_a_forecast() {
     assert_eq!(renamed["scope"]["namespaces"][0], names.name("shop"));
     assert_eq!(renamed["evictionHold"], methods);
 }
+
+#[test]
+fn pinned_pods_last_is_kept_for_a_forecast() {
+    let hold = json!({"pinnedPodsLast": false});
+    let original = crate::Configuration {
+        namespace: "a".into(),
+        name: "b".into(),
+        text: json!({"evictionHold": hold}).to_string(),
+    };
+    let mut names = Names::default();
+    configuration::renamed(&original, true, &mut names).unwrap();
+    names.assign_pseudonyms();
+
+    let renamed = configuration::renamed(&original, true, &mut names).unwrap();
+
+    assert_eq!(parse_json(&renamed.text).unwrap()["evictionHold"], hold);
+}
