@@ -34,17 +34,29 @@ impl Kind {
         }
     }
 
-    /// Parses a type case-insensitively, as kubectl does. The group `apps` can follow it, as in `deployments.apps` or
+    /// Returns the API group that can follow the name, without and with its version.
+    fn groups(self) -> &'static [&'static str] {
+        match self {
+            Self::Pod | Self::Node => &[],
+            Self::Workload => &["apps", "v1.apps"],
+            Self::Rollout => &["argoproj.io", "v1alpha1.argoproj.io"],
+        }
+    }
+
+    /// Parses a type case-insensitively, as kubectl does. Its API group can follow it, as in `deployments.apps` or
     /// `deployments.v1.apps`.
     fn from_name(name: &str) -> Option<Self> {
         let lowercase = name.to_ascii_lowercase();
-        let name = lowercase
-            .strip_suffix(".v1.apps")
-            .or_else(|| lowercase.strip_suffix(".apps"))
-            .unwrap_or(&lowercase);
-        Self::ALL
+        let (name, group) = match lowercase.split_once('.') {
+            Some((name, group)) => (name, Some(group)),
+            None => (lowercase.as_str(), None),
+        };
+
+        let kind = Self::ALL
             .into_iter()
-            .find(|kind| kind.names().contains(&name))
+            .find(|kind| kind.names().contains(&name))?;
+        let is_group_valid = group.is_none_or(|group| kind.groups().contains(&group));
+        is_group_valid.then_some(kind)
     }
 }
 

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn kubectl_type_names_are_accepted() {
-    let table: [(&[&str], Kind); 3] = [
+    let table: [(&[&str], Kind); 4] = [
         (&["pod", "pods", "po", "Pod", "PODS"], Kind::Pod),
         (&["node", "nodes", "no", "Node"], Kind::Node),
         (
@@ -16,6 +16,16 @@ fn kubectl_type_names_are_accepted() {
                 "deployments.v1.apps",
             ],
             Kind::Workload,
+        ),
+        (
+            &[
+                "rollout",
+                "ro",
+                "rollout.argoproj.io",
+                "rollouts.argoproj.io",
+                "rollouts.v1alpha1.argoproj.io",
+            ],
+            Kind::Rollout,
         ),
     ];
     for (names, kind) in table {
@@ -37,6 +47,18 @@ fn kubectl_type_names_are_accepted() {
         }
     }
     for name in ["", "statefulset", "pods.v1", "p", "/x"] {
+        assert_eq!(Subject::parse(name), None, "{name}");
+    }
+}
+
+#[test]
+fn type_with_another_api_group_is_rejected() {
+    for name in [
+        "pods.apps",
+        "nodes.v1.apps",
+        "rollouts.apps",
+        "deployments.argoproj.io",
+    ] {
         assert_eq!(Subject::parse(name), None, "{name}");
     }
 }
