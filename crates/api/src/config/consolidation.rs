@@ -147,9 +147,7 @@ impl TryFrom<Value> for ConsolidationMode {
             (Some("Off"), _) | (_, Some(false)) => Ok(Self::Off),
             (Some("Advise"), _) => Ok(Self::Advise),
             (Some("Execute"), _) => Ok(Self::Execute),
-            _ => Err(format!(
-                "consolidation.mode: invalid value {value}; use Off, Advise or Execute"
-            )),
+            _ => Err(format!("invalid value {value}; use Off, Advise or Execute")),
         }
     }
 }
@@ -301,8 +299,7 @@ fn min_savings<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MinS
     let text = number_or_text(deserializer)?;
     text.parse().map_err(|_| {
         D::Error::custom(format!(
-            "consolidation.minSavings: invalid value {text:?}; use an amount per hour, such as 0.05, or a percentage \
-             from 0% to 100%, such as 5%"
+            "invalid value {text:?}; use an amount per hour, such as 0.05, or a percentage from 0% to 100%, such as 5%"
         ))
     })
 }

@@ -203,6 +203,24 @@ fn invalid_value_error_includes_key() {
 }
 
 #[test]
+fn invalid_value_error_has_its_key_once() {
+    for key in ["mode", "minSavings"] {
+        let section = format!("{{{key}: some}}");
+        let values = format!("consolidation: {section}");
+        let path = Path::new("values.yaml");
+
+        let errors = [
+            parse(&section).unwrap_err(),
+            Config::parse_values(path, &values).unwrap_err().to_string(),
+            Consolidation::parse(path, &values).unwrap_err().to_string(),
+        ];
+        for error in errors {
+            assert_eq!(error.matches(key).count(), 1, "{error}");
+        }
+    }
+}
+
+#[test]
 fn standalone_section_is_parsed_and_validated() {
     let parse = |text: &str| Consolidation::parse(std::path::Path::new("plan.yaml"), text);
     let coverage = parse("consolidation: {coverage: NodePool}\n")
