@@ -421,6 +421,38 @@ fn invalid_or_oversized_manifest_is_rejected() {
 }
 
 #[test]
+fn assumed_cluster_has_a_node_for_each_replica_at_the_autoscaler_minimum() {
+    let autoscaler = |namespace: &str, kind: &str, minimum: u32| {
+        json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"namespace": namespace, "name": kind.to_lowercase()},
+            "spec": {"scaleTargetRef": {"kind": kind, "name": "web"}, "minReplicas": minimum, "maxReplicas": 20}})
+    };
+    let term = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+        "spec": {"template": {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "main"}],
+            "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}}}});
+    let own = autoscaler("shop", "Deployment", 12);
+
+    for other in [
+        autoscaler("staging", "Deployment", 1),
+        autoscaler("staging", "Deployment", 20),
+        autoscaler("shop", "StatefulSet", 1),
+    ] {
+        let text = format!("---\n{deployment}\n---\n{own}\n---\n{other}\n");
+        let manifests = Manifests::from_reader("web.yaml", text.as_bytes()).unwrap();
+        let mut change = ChangeSet::new(manifests, None, "shop", &[]).unwrap();
+        let (cluster, _) = change.assume_cluster().unwrap();
+
+        let mut nodes = 0;
+        cluster
+            .for_each_object(&mut |object| nodes += usize::from(object.kind() == Kind::Node))
+            .unwrap();
+        // Each of the three zones also has a spare node.
+        assert_eq!(nodes, 12 + 3, "{other}");
+    }
+}
+
+#[test]
 fn helm_chart_is_rejected_with_the_command_that_renders_it() {
     let dir = TempDir::new();
     dir.write("Chart.yaml", "apiVersion: v2\nname: shop\n");

@@ -114,7 +114,8 @@ impl Needs {
 
         let mut needs = Self::default();
         for manifest in manifests {
-            let minimum = minimums.get(&manifest.id.name).copied().unwrap_or(0);
+            let target = (manifest.id.namespace.clone(), manifest.id.name.clone());
+            let minimum = minimums.get(&target).copied().unwrap_or(0);
             needs.add_manifest(manifest, minimum);
         }
         needs
@@ -250,13 +251,19 @@ impl Needs {
     }
 }
 
-/// Returns the minimum of each autoscaler, by the name of its target.
-fn autoscaler_minimums(manifests: &[&mut Manifest]) -> BTreeMap<String, u64> {
-    let mut minimums = BTreeMap::new();
+/// Returns the highest minimum of the autoscalers, by the namespace and name of their target. Ignores the target's
+/// kind, because a Rollout can take its template from a Deployment of the same name.
+fn autoscaler_minimums(manifests: &[&mut Manifest]) -> BTreeMap<(String, String), u64> {
+    let mut minimums: BTreeMap<(String, String), u64> = BTreeMap::new();
     for manifest in manifests {
         if let Content::Autoscaler(spec) = &manifest.content {
             let minimum = u64::from(*spec.range().start());
-            minimums.insert(spec.scale_target_ref.name.clone(), minimum);
+            let target = (
+                manifest.id.namespace.clone(),
+                spec.scale_target_ref.name.clone(),
+            );
+            let highest = minimums.entry(target).or_default();
+            *highest = minimum.max(*highest);
         }
     }
     minimums
