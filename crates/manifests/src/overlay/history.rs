@@ -30,8 +30,8 @@ impl History {
     /// Repeats on `pod` the changes that admission and other clients made to the spec of `running`, and to its
     /// annotations in [`WorkloadTemplateMeta::RETAINED_KEYS`]. `source` is the template of `running`, if known.
     pub(super) fn restore(&self, pod: &mut Pod, running: &Pod, source: Option<&WorkloadTemplate>) {
-        let mut admitted = without_defaults(&running.spec);
-        pod.spec = without_defaults(&pod.spec);
+        let mut admitted = without_defaults(&running.spec, &running.metadata.labels);
+        pod.spec = without_defaults(&pod.spec, &pod.metadata.labels);
 
         // What the running pod had before admission: its template, otherwise the base revision, otherwise an estimate.
         let source_spec = source.and_then(WorkloadTemplate::pod_spec);
@@ -39,7 +39,7 @@ impl History {
             && let Some(source) = source
             && let Some(source_spec) = source_spec
         {
-            let declared = without_defaults(source_spec);
+            let declared = without_defaults(source_spec, &source.metadata.labels);
             if !self.was_paused {
                 Editor::Client.merge_spec(&mut pod.spec, &self.last_applied(&declared), &declared);
             }
@@ -47,7 +47,10 @@ impl History {
         } else if let Some(base) = &self.base {
             // The cluster can be older than the base, so resources that differ do not show that admission changed them.
             copy_resources(&mut admitted.containers, &base.spec.containers);
-            (without_defaults(&base.spec), &base.annotations.0)
+            (
+                without_defaults(&base.spec, &base.labels),
+                &base.annotations.0,
+            )
         } else {
             let estimated = self.estimate_template(&admitted, source_spec);
             (estimated, &running.metadata.annotations.0)
@@ -93,7 +96,7 @@ impl History {
     /// Estimates the pod spec of the last applied manifest. Prefers the base revision to the cluster's `declared` spec.
     fn last_applied(&self, declared: &PodSpec) -> PodSpec {
         let mut spec = match &self.base {
-            Some(base) => without_defaults(&base.spec),
+            Some(base) => without_defaults(&base.spec, &base.labels),
             None => declared.clone(),
         };
 
@@ -124,7 +127,7 @@ impl History {
     /// Returns whether the estimate of the template can have changed the restored `pod`.
     pub(super) fn may_misjudge(&self, running: &Pod, pod: &Pod) -> bool {
         let container_count = |spec: &PodSpec| spec.containers.len() + spec.init_containers.len();
-        let spec = without_defaults(&running.spec);
+        let spec = without_defaults(&running.spec, &running.metadata.labels);
         self.estimate_template(&spec, None) != spec
             || spec.tolerations != pod.spec.tolerations
             || container_count(&spec) > container_count(&pod.spec)

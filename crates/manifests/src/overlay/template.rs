@@ -3,12 +3,14 @@
 //! The comparison ignores what Kubernetes adds to a pod. If it finds a difference that does not exist, the pod is
 //! replaced on its own node, which rarely changes a finding.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED, VPA_MARKS};
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_core::taints::{NOT_READY, UNREACHABLE};
-use belay_objects::{Container, Hook, LabelSelector, Meta, Pod, PodSpec, Volume};
+use belay_objects::{
+    Container, Expression, Hook, LabelSelector, Meta, Pod, PodSpec, PodTerm, Volume,
+};
 
 use crate::operators::is_primary;
 
@@ -37,7 +39,7 @@ pub(super) fn is_same(running: &Pod, desired: &Pod) -> bool {
         && has_same_pre_stop_delay(&running.spec, &desired.spec)
         && (desired.spec.node_name.is_empty() || desired.spec.node_name == running.spec.node_name)
         && normalized_metadata(&running.metadata) == normalized_metadata(&desired.metadata)
-        && normalized_spec(&running.spec) == normalized_spec(&desired.spec)
+        && normalized_spec(running) == normalized_spec(desired)
 }
 
 /// Accepts any `desired` sleep if `running` shows none, because an older snapshot does not show how long a hook sleeps.
@@ -127,7 +129,7 @@ fn normalized_metadata(pod: &Meta) -> Meta {
 }
 
 /// Returns the parts of a spec in which a running pod and a desired pod are compared, without Kubernetes' defaults.
-fn normalized_spec(pod: &PodSpec) -> PodSpec {
+fn normalized_spec(pod: &Pod) -> PodSpec {
     let mut spec = PodSpec {
         node_name: String::new(),
         overhead: <_>::default(),
@@ -136,7 +138,7 @@ fn normalized_spec(pod: &PodSpec) -> PodSpec {
         restart_policy: String::new(),
         security_context: None,
         os: None,
-        ..without_defaults(pod)
+        ..without_defaults(&pod.spec, &pod.metadata.labels)
     };
     spec.tolerations
         .retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
@@ -198,9 +200,9 @@ fn normalized_container(container: Container, is_host_network: bool) -> Containe
 }
 
 /// Removes the API server's defaults for the scheduler, the grace period and port protocols, and the expressions that
-/// it derives from `matchLabelKeys` (`mutatePodAffinity` and `mutateTopologySpreadConstraints` in
-/// `pkg/registry/core/pod/strategy.go`).
-pub(super) fn without_defaults(spec: &PodSpec) -> PodSpec {
+/// it derives from `matchLabelKeys`, `mismatchLabelKeys` and the pod's `labels` (`mutatePodAffinity` and
+/// `mutateTopologySpreadConstraints` in `pkg/registry/core/pod/strategy.go`).
+pub(super) fn without_defaults(spec: &PodSpec, labels: &BTreeMap<String, String>) -> PodSpec {
     let mut spec = PodSpec {
         scheduler_name: spec.other_scheduler().to_owned(),
         termination_grace_period_seconds: spec
@@ -222,10 +224,11 @@ pub(super) fn without_defaults(spec: &PodSpec) -> PodSpec {
             .map(|weighted| &mut weighted.pod_affinity_term);
         for term in affinity.required.iter_mut().chain(preferred) {
             remove_keys(&mut term.label_selector, &term.match_label_keys);
+            remove_mismatch_expressions(term, labels);
         }
     }
 
-    for container in &mut spec.containers {
+    for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
         for port in &mut container.ports {
             if port.protocol == "TCP" {
                 port.protocol.clear();
@@ -241,5 +244,27 @@ fn remove_keys(selector: &mut Option<LabelSelector>, keys: &[String]) {
         selector
             .match_expressions
             .retain(|expression| !keys.contains(&expression.key));
+    }
+}
+
+/// Removes `KEY NotIn (the pod's value)` for each of the `mismatchLabelKeys`. Unlike with `matchLabelKeys`, the template
+/// can have its own expressions with such a key, for example `Exists`.
+fn remove_mismatch_expressions(term: &mut PodTerm, labels: &BTreeMap<String, String>) {
+    let Some(selector) = &mut term.label_selector else {
+        return;
+    };
+
+    for key in &term.mismatch_label_keys {
+        let Some(value) = labels.get(key) else {
+            continue;
+        };
+        let derived = Expression {
+            key: key.clone(),
+            operator: "NotIn".to_owned(),
+            values: vec![value.clone()],
+        };
+        selector
+            .match_expressions
+            .retain(|expression| *expression != derived);
     }
 }

@@ -143,6 +143,45 @@ fn changed_hook_replaces_the_pods() {
 }
 
 #[test]
+fn default_protocol_of_a_sidecar_port_does_not_replace_the_pods() {
+    let sidecars = json!([{"name": "proxy", "restartPolicy": "Always", "ports": [{"containerPort": 80, "hostPort": 80}]}]);
+    let mut running = pods(["0"; 3]);
+    for pod in &mut running {
+        pod["spec"]["initContainers"] = sidecars.clone();
+        pod["spec"]["initContainers"][0]["ports"][0]["protocol"] = json!("TCP");
+    }
+
+    let spec = json!({"containers": [{"name": "main"}], "initContainers": sidecars});
+    let (overlay, _) = apply(&running, "replicas: 3", &spec.to_string()).unwrap();
+    assert_eq!(overlay.rollout.created.len(), 0);
+}
+
+#[test]
+fn only_the_expression_from_mismatch_label_keys_is_ignored() {
+    let affinity = |expressions: &[&Value]| {
+        let term = json!({"topologyKey": "pool", "mismatchLabelKeys": ["app"],
+            "labelSelector": {"matchExpressions": expressions}});
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}})
+    };
+    let has_app = json!({"key": "app", "operator": "Exists"});
+    let is_not_web = json!({"key": "app", "operator": "NotIn", "values": ["web"]});
+    let is_not_cache = json!({"key": "app", "operator": "NotIn", "values": ["cache"]});
+    let mut running = pods(["0"; 3]);
+    for pod in &mut running {
+        pod["spec"]["affinity"] = affinity(&[&has_app, &is_not_web]);
+    }
+
+    for (declared, replaced) in [
+        (affinity(&[&has_app]), 0),
+        (affinity(&[&has_app, &is_not_cache]), 3),
+    ] {
+        let spec = json!({"containers": [{"name": "main"}], "affinity": declared});
+        let (overlay, _) = apply(&running, "replicas: 3", &spec.to_string()).unwrap();
+        assert_eq!(overlay.rollout.created.len(), replaced, "{declared}");
+    }
+}
+
+#[test]
 fn invalid_field_that_only_a_forecast_reads_is_rejected() {
     let error = apply(&pods(["0"; 3]), "minReadySeconds: soon", SPEC)
         .unwrap_err()
