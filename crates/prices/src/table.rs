@@ -175,7 +175,7 @@ impl Table {
             .rows
             .iter()
             .filter(|row| self.is_instance(row))
-            .partition(|row| is_plain_linux(row.cell(os)));
+            .partition(|row| cells::is_plain_linux(row.cell(os)));
 
         let linux_types: BTreeSet<&str> = rows.iter().map(|row| self.name(row)).collect();
         for row in others {
@@ -523,12 +523,6 @@ fn offering(key: &OfferingKey, price: f64) -> Offering {
         available: true,
         requirements,
     }
-}
-
-/// Returns whether a cell for the operating system is empty, or specifies Linux without a distribution.
-fn is_plain_linux(cell: &str) -> bool {
-    let os = cells::normalize(cell);
-    os.is_empty() || os.starts_with("linux")
 }
 
 /// Returns the mark if there is exactly one.

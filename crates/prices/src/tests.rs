@@ -241,6 +241,15 @@ fn exports_keep_location_and_capacity_type() {
 }
 
 #[test]
+fn linux_with_a_license_fee_is_skipped() {
+    let table = "type,os,price\n\
+        a,Linux/UNIX (Amazon VPC),1\n\
+        a,Linux with SQL Server Standard,5\n\
+        b,Linux with SQL Server Web,6";
+    assert_eq!(offerings("prices", table), "a 1.000");
+}
+
+#[test]
 fn spot_history_gives_newest_linux_price() {
     let rows = [
         ("Linux/UNIX", "0.03", 1),
