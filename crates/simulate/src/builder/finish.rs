@@ -70,7 +70,7 @@ impl Builder {
         self.review_replacements();
 
         let mut sources = self.take_node_sources();
-        let saved = self.choose_saved_nodes(&sources, now, &options);
+        let saved = self.choose_saved_nodes(&sources, &options);
         self.infer_groups(&mut sources, &options);
         self.complete_options(&sources, &mut options);
         let assumptions = match purpose {
@@ -82,6 +82,11 @@ impl Builder {
         let draft = self.convert_objects(&sources, &saved, purpose, now, options);
         let mut cluster = draft.cluster;
         cluster.assumptions = assumptions;
+        if purpose == Purpose::Fit {
+            let warnings =
+                cluster.with_saved_nodes(&draft.saved_rows, |cluster| saved.warnings(cluster));
+            cluster.assumptions.extend(warnings);
+        }
 
         // The inventory of existing devices is already built, so only new nodes get the saved slices.
         self.devices.slices.extend(saved.devices.slices);
@@ -133,7 +138,7 @@ impl Builder {
         options.kubernetes_version = options.kubernetes_version.or(newest_kubelet);
     }
 
-    /// Infers feature gates and completes starting nodes. Returns the warnings about them and about the saved nodes.
+    /// Infers feature gates and completes starting nodes. Returns the warnings about them.
     fn make_assumptions(
         &mut self,
         sources: &mut [NodeSource],
@@ -144,11 +149,7 @@ impl Builder {
         let gate_warnings = self.infer_feature_gates(&saved.devices, options);
         let starting_warning = self.complete_starting_nodes(sources, now, options);
 
-        starting_warning
-            .into_iter()
-            .chain(gate_warnings)
-            .chain(saved.warnings.iter().cloned())
-            .collect()
+        starting_warning.into_iter().chain(gate_warnings).collect()
     }
 
     /// Converts the pools, nodes, pods, volumes and devices, and moves the interned values into the model.

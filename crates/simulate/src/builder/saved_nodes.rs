@@ -11,16 +11,17 @@ use belay_objects::{
     AutoscalerGroup, InputSource, Kind, Meta, Node, Options, Pod, ResourceSlice, ResourceSliceSpec,
 };
 use belay_plan_types::Warning;
-use jiff::Timestamp;
 
 use super::Builder;
 use super::drain::rename;
 use super::pod::PodEntry;
 use super::source::NodeSource;
+use crate::model::Cluster;
 use crate::model::claims::Devices;
 use crate::model::machine::with_slice_counts;
 use crate::new_node::DeviceObjects;
 use crate::new_node::published::PublishedDevices;
+use crate::new_node::reference_node::ReferenceNode;
 use files::SavedNode;
 
 pub use files::SavedNodes;
@@ -81,10 +82,27 @@ pub(super) struct ChosenNodes {
     pub(super) devices: DeviceObjects,
     /// Each node has ResourceSlices, or its file shows that it has none.
     pub(super) knows_devices: bool,
-    pub(super) warnings: Vec<Warning>,
+    /// The warnings that apply only if a node becomes the reference node of its pool, by the node's new name.
+    reference_warnings: BTreeMap<String, Warning>,
+    other_warnings: Vec<Warning>,
 }
 
 impl ChosenNodes {
+    /// Returns the warnings that state how the nodes are used. The saved nodes must be among the nodes of `cluster`.
+    pub(super) fn warnings(&self, cluster: &Cluster) -> Vec<Warning> {
+        cluster
+            .pools
+            .ids()
+            .filter_map(|pool| ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool))
+            .filter_map(|reference| {
+                self.reference_warnings
+                    .get(cluster.node_name(reference.node))
+            })
+            .chain(&self.other_warnings)
+            .cloned()
+            .collect()
+    }
+
     /// Stops treating ResourceSlices as unread if a chosen node has some, unless listing them failed. A complete dump
     /// has no ResourceSlices while the groups with devices are empty.
     pub(super) fn excuse_missing_slices(&self, input: &InputSource, devices: &mut Devices) {
@@ -123,7 +141,6 @@ impl Builder {
     pub(super) fn choose_saved_nodes(
         &mut self,
         live: &[NodeSource],
-        now: Timestamp,
         options: &Options,
     ) -> ChosenNodes {
         let files = Arc::clone(&self.saved_nodes);
@@ -159,22 +176,27 @@ impl Builder {
             let has_live_node = live
                 .iter()
                 .any(|node| node.is_usable && node.key.pool == *pool);
-            let warning = if has_live_node {
-                Some(notices::zones_only(pool, nodes))
-            } else {
-                let has_daemon_sets = self.read_kinds.contains(&Kind::DaemonSet);
-                notices::template(&files, &published, nodes, has_daemon_sets, now)
-            };
-            chosen.warnings.extend(warning);
+            if has_live_node {
+                chosen.other_warnings.push(notices::zones_only(pool, nodes));
+                continue;
+            }
+
+            let has_daemon_sets = self.read_kinds.contains(&Kind::DaemonSet);
+            for saved in nodes {
+                let warning = notices::template(&files, &published, saved, has_daemon_sets);
+                chosen
+                    .reference_warnings
+                    .insert(saved.display_name(), warning);
+            }
         }
         if !candidates.unlisted_pools.is_empty() {
             chosen
-                .warnings
+                .other_warnings
                 .push(notices::unlisted(candidates.unlisted_pools, &listed));
         } else if by_pool.is_empty() {
-            chosen.warnings.push(notices::unused());
+            chosen.other_warnings.push(notices::unused());
         } else if listed.is_empty() {
-            chosen.warnings.push(notices::no_status());
+            chosen.other_warnings.push(notices::no_status());
         }
 
         self.has_pools = self.has_pools || !by_pool.is_empty();

@@ -6,10 +6,8 @@ use belay_core::eviction::Controller;
 use belay_core::wording::abbreviated_list;
 use belay_objects::{Annotations, AutoscalerGroup};
 use belay_plan_types::{Warning, WarningReason};
-use jiff::Timestamp;
 
 use super::files::{SavedNode, SavedNodes};
-use crate::builder::source::NodeSource;
 use crate::new_node::published::PublishedDevices;
 
 /// Returns a warning that specifies the saved node that a pool's new nodes are assumed to match, and which of that
@@ -17,20 +15,9 @@ use crate::new_node::published::PublishedDevices;
 pub(super) fn template(
     files: &SavedNodes,
     published: &PublishedDevices<'_>,
-    nodes: &[&SavedNode],
+    saved: &SavedNode,
     has_daemon_sets: bool,
-    now: Timestamp,
-) -> Option<Warning> {
-    // `ReferenceNode::select` has the same order. Its other criteria are equal for all saved nodes.
-    let saved = nodes.iter().min_by_key(|saved| {
-        let is_starting = NodeSource::from_node(saved.node.clone()).is_starting(now);
-        let created_at = saved.node.metadata.creation_timestamp;
-        (
-            is_starting,
-            std::cmp::Reverse(created_at),
-            saved.display_name(),
-        )
-    })?;
+) -> Warning {
     let name = &saved.node.metadata.name;
     let controllers: Vec<Controller> = files
         .pods
@@ -58,8 +45,7 @@ pub(super) fn template(
         );
     }
 
-    let warning = Warning::new(WarningReason::AssumedSetting, sentences.join(" "));
-    Some(warning.with_objects([&*saved.pool]))
+    Warning::new(WarningReason::AssumedSetting, sentences.join(" ")).with_objects([&*saved.pool])
 }
 
 /// Reports that the saved nodes only add zones to a pool with a usable node. A pool has one reference node, even if it
