@@ -65,6 +65,8 @@ pub struct ControllerMemory {
     pub uid: Box<str>,
     /// When the pod was first observed not to be busy.
     pub idle_since: Option<Timestamp>,
+    /// When the pod was first observed to be neither busy nor starting.
+    pub evictable_since: Option<Timestamp>,
     /// When the pod was first observed busy, if the annotation is owned by another client or not yet written.
     pub busy_since: Option<Timestamp>,
     /// The observed removals of Belay's keys.
@@ -83,8 +85,13 @@ impl ControllerMemory {
         }
     }
 
-    /// Records a change between busy and not busy.
+    /// Records a change of the pod's state.
     fn observe(&mut self, state: State, is_draining: bool, now: Timestamp) {
+        self.evictable_since = match state {
+            State::Busy | State::Starting => None,
+            State::Idle | State::Done => self.evictable_since.or(Some(now)),
+        };
+
         if state != State::Busy {
             self.idle_since.get_or_insert(now);
             return;
@@ -180,6 +187,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&ControllerMemory>) -> Plan {
         owner: inputs.owner,
         verdict: &verdict,
         idle_since: memory.idle_since,
+        evictable_since: memory.evictable_since,
         is_draining,
     };
     if !is_recovery && needs_hints(pod) {
@@ -193,6 +201,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&ControllerMemory>) -> Plan {
         || !input.holds.is_empty();
     if !was_busy {
         memory.idle_since = None;
+        memory.evictable_since = None;
     }
     plan.memory = memory.is_worth_keeping().then_some(memory);
     plan
@@ -206,6 +215,8 @@ struct ObservedPod<'a> {
     verdict: &'a Verdict,
     /// When the pod was first observed not to be busy, or `None` if it is busy.
     idle_since: Option<Timestamp>,
+    /// Like `idle_since`, but excludes the time in which the pod was starting.
+    evictable_since: Option<Timestamp>,
     is_draining: bool,
 }
 

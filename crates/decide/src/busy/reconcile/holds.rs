@@ -139,7 +139,7 @@ fn delete_if_abandoned(
     if observed.verdict.state != State::Idle || observed.pod.terminating {
         return Vec::new();
     }
-    let Some(mut quiet_since) = observed.idle_since else {
+    let Some(mut quiet_since) = observed.evictable_since else {
         return Vec::new();
     };
 

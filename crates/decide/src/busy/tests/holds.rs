@@ -391,6 +391,20 @@ fn hold_is_deleted_after_an_idle_minute() {
     );
 }
 
+/// A starting pod is held, so its eviction client has had no chance to evict it.
+#[test]
+fn time_in_starting_does_not_count_toward_idle_minute() {
+    let mut scene = Scene::settled("Starting").holding(HoldReason::Busy, 0);
+    scene.settle();
+    scene.set_owner_phase("Idle");
+
+    for (second, expected_holds) in [(90, 1), (149, 1), (150, 0)] {
+        scene.now = after(second);
+        scene.settle();
+        assert_eq!(scene.holds.len(), expected_holds, "after {second} s");
+    }
+}
+
 #[test]
 fn controller_restart_resets_idle_minute() {
     let mut scene = held().with(|scene| scene.set_owner_phase("Idle"));
