@@ -77,7 +77,10 @@ impl ApplyError {
             return false;
         };
 
-        let is_denied_by_rbac = ["get", "list", "watch", "create", "patch"]
+        let verbs = [
+            "get", "list", "watch", "create", "update", "patch", "delete",
+        ];
+        let is_denied_by_rbac = verbs
             .iter()
             .any(|verb| message.contains(&format!(" cannot {verb} resource")));
         is_denied_by_rbac || message.contains("Unauthorized")

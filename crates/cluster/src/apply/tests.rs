@@ -514,6 +514,19 @@ fn api_errors_are_classified() {
     }
 }
 
+#[test]
+fn missing_permission_is_recognized_for_each_verb() {
+    for verb in [
+        "get", "list", "watch", "create", "update", "patch", "delete",
+    ] {
+        let error = ApplyError::Forbidden {
+            object: "Pod ci/w".into(),
+            message: format!(r#"pods "w" is forbidden: User "me" cannot {verb} resource "pods""#),
+        };
+        assert!(error.is_missing_permission(), "{verb}");
+    }
+}
+
 #[tokio::test]
 async fn denial_by_own_policy_is_transient_only_after_the_start() {
     let fixture = start_fixture([]).await;
