@@ -183,10 +183,7 @@ impl Controller {
                 };
                 retries.push(queue::retry_at(&error, now));
 
-                let creates_hold = sequence
-                    .iter()
-                    .any(|action| matches!(action, Action::CreateHold { .. }));
-                if creates_hold && !error.is_benign() && !plan.fallback.is_empty() {
+                if creates_hold(sequence) && !error.is_benign() && !plan.fallback.is_empty() {
                     // If this also fails, both sequences are retried.
                     let _ = self.perform(key, &plan.fallback, evictions).await;
                 }
@@ -290,7 +287,8 @@ impl Controller {
                         );
                     }
                 }
-                Action::DeleteHold { hold } => {
+                // A new hold replaces the pod's earlier one, which is not a withdrawal.
+                Action::DeleteHold { hold } if !creates_hold(sequence) => {
                     self.shared.metrics.responded("Withdrawn");
                     tracing::info!(pod = %key, hold = %hold.name, "deleted the hold of a withdrawn EvictionRequest");
                 }
@@ -298,6 +296,12 @@ impl Controller {
             }
         }
     }
+}
+
+fn creates_hold(sequence: &[Action]) -> bool {
+    sequence
+        .iter()
+        .any(|action| matches!(action, Action::CreateHold { .. }))
 }
 
 impl Reconciler for Controller {

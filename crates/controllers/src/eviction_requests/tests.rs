@@ -488,6 +488,20 @@ async fn withdrawal_deletes_hold_unless_unsynced_or_started() {
 }
 
 #[tokio::test]
+async fn replaced_hold_is_not_counted_as_withdrawn() {
+    let stage = fixture(pod("web")).await;
+    let status = json!({"phase": "Completed", "outcome": "Abandoned", "releasedAt": ago(3200)});
+    let mut earlier = hold("1", &status);
+    earlier["spec"]["requestedAt"] = json!(ago(3600));
+    earlier["spec"]["deadline"] = json!(ago(3000));
+    let earlier: belay_api::EvictionHold = serde_json::from_value(earlier).unwrap();
+    stage.sink().apply(project::hold(&earlier));
+
+    assert_eq!(stage.reconcile().await.0, [DELETE, CREATE]);
+    assert!(!stage.was_counted_once("Withdrawn"));
+}
+
+#[tokio::test]
 async fn new_leader_enqueues_every_pod_with_an_eviction() {
     let stage = fixture(pod("web")).await;
     stage.sync_hold(&json!({}));
