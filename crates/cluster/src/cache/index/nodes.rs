@@ -178,7 +178,7 @@ impl State {
     }
 
     /// Updates a node's entry in `node_removals`. If it changes, enqueues the affected workloads. The node's busy pods
-    /// are enqueued only for a change to their deadline.
+    /// are enqueued only if the node has or had a deadline.
     fn evaluate_removal(&mut self, node: &str, observed_at: Timestamp, affected: &mut Affected) {
         let before = self.node_removals.get(node);
         let after = self.current_removal(node, observed_at);
@@ -193,9 +193,9 @@ impl State {
             affected.add_workloads_in_handover(self, None);
         }
 
-        // The drain state of a busy pod includes its deadline, which follows from these two values.
-        let limits = |removal: &NodeRemoval| Some((removal.until()?, removal.groups));
-        if before.and_then(limits) != after.as_ref().and_then(limits) {
+        // The drain state of a busy pod includes its deadline, which can change even if the node's deadline does not.
+        let has_deadline = |removal: &NodeRemoval| removal.until().is_some();
+        if before.is_some_and(has_deadline) || after.as_ref().is_some_and(has_deadline) {
             affected.pods.extend(self.busy.selected_on(node));
         }
 

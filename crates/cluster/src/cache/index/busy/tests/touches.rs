@@ -1,6 +1,11 @@
 //! Tests for which pods a change enqueues.
 
+use belay_decide::order::Group;
+use belay_decide::view::{NodeView, Shutdown};
+
 use super::*;
+use crate::cache::index::{ObservedNode, TerminationSink, TerminationSource};
+use crate::project::termination::Termination;
 
 /// Returns a cache with three pods, every kind of related object, and an empty dirty set.
 fn settled() -> Cluster {
@@ -248,4 +253,49 @@ fn change_enqueues_only_affected_pods() {
         change(&cluster);
         assert_eq!(cluster.take_enqueued(), *expected, "{name}");
     }
+}
+
+/// The end of the notice period reserves time for the daemon pod, so it can be later than the node's deadline and still
+/// determine the busy pod's.
+#[test]
+fn earlier_interruption_enqueues_busy_pod_if_node_deadline_is_unchanged() {
+    let cluster = Cluster::new();
+    let worker = pod("own", "p-1", 0);
+    cluster.pods(PLAIN).apply(worker.clone());
+    cluster.views().apply(PodView {
+        node: Some("node-1".into()),
+        shutdown: Shutdown {
+            group: Group::Daemon,
+            grace_seconds: 30,
+            ..Shutdown::default()
+        },
+        ..view("agent", false)
+    });
+    cluster.views().apply(ObservedNode {
+        view: NodeView {
+            name: "node-1".into(),
+            taints: vec![belay_core::taints::DISRUPTED.into()],
+            ..NodeView::default()
+        },
+        at: at(0),
+    });
+
+    let announce = |source: TerminationSource, second: i64| {
+        let index = cluster.index.clone();
+        let mut sink = TerminationSink { index, source };
+        sink.apply(Some(Termination {
+            name: "it".into(),
+            node: "node-1".into(),
+            at: at(second),
+        }));
+    };
+    let deadline = || cluster.index.state.read().drain_state(&worker).deadline();
+    announce(TerminationSource::NodeClaim, 120);
+    announce(TerminationSource::SpotEvent, 180);
+    assert_eq!(deadline(), Some(at(90)));
+    cluster.take_enqueued();
+
+    announce(TerminationSource::SpotEvent, 125);
+    assert_eq!(deadline(), Some(at(80)));
+    assert_eq!(cluster.take_enqueued(), ["ci/own"]);
 }
