@@ -360,21 +360,18 @@ fn victim_gone(
         None => hold.status.restarted_at.is_some() && is_fully_available(workload, now),
     };
 
-    let kind = &hold.spec.workload.kind;
-    let replaced_by_rollout = format!("a rollout of the {kind} is replacing the pod");
-    let (outcome, message) = if has_enough_pods {
-        (Outcome::HandedOver, "enough other pods are available")
+    if has_enough_pods {
+        handed_over(hold, now)
     } else if now >= hold.spec.deadline {
-        (
-            Outcome::Expired,
-            "the hold timed out and the pod was removed before a surge pod was available",
-        )
+        let why = "the hold timed out and the pod was removed before a surge pod was available";
+        release(hold, Outcome::Expired, why.to_owned(), now)
     } else if has_newer_revision && workload.has_ready_newest_pod() {
-        (Outcome::HandedOver, replaced_by_rollout.as_str())
+        let kind = &hold.spec.workload.kind;
+        let why = format!("a rollout of the {kind} is replacing the pod");
+        release(hold, Outcome::HandedOver, why, now)
     } else {
-        (Outcome::VictimGone, POD_GONE)
-    };
-    release(hold, outcome, message.to_owned(), now)
+        release(hold, Outcome::VictimGone, POD_GONE.to_owned(), now)
+    }
 }
 
 /// Returns whether all desired replicas are available.
