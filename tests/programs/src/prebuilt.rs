@@ -96,26 +96,21 @@ pub(super) fn ensure() -> anyhow::Result<Programs> {
 /// Returns the control plane of [`OLDEST_KUBERNETES`], with the usual etcd, kubectl and Helm. Blocks to install it.
 pub(super) fn oldest() -> anyhow::Result<Programs> {
     let usual = ensure()?;
-
-    let _lock = lock("oldest-kubernetes")?;
-    let prefix = cache_dir()?.join(format!("kubernetes-server-{OLDEST_KUBERNETES}"));
-    let programs = Programs {
-        kube_apiserver: prefix.join("bin/kube-apiserver"),
-        kube_controller_manager: prefix.join("bin/kube-controller-manager"),
-        kube_scheduler: prefix.join("bin/kube-scheduler"),
+    let bin = conda_bin(
+        &format!("kubernetes-server-{OLDEST_KUBERNETES}"),
+        &[&format!("kubernetes-server={OLDEST_KUBERNETES}")],
+        &[
+            "kube-apiserver",
+            "kube-controller-manager",
+            "kube-scheduler",
+        ],
+    )?;
+    Ok(Programs {
+        kube_apiserver: bin.join("kube-apiserver"),
+        kube_controller_manager: bin.join("kube-controller-manager"),
+        kube_scheduler: bin.join("kube-scheduler"),
         ..usual
-    };
-    if programs.kube_apiserver.is_file() {
-        return Ok(programs);
-    }
-
-    let micromamba = which("micromamba").with_context(|| {
-        format!("Kubernetes {OLDEST_KUBERNETES} comes from conda-forge; install micromamba")
-    })?;
-    eprintln!("installing Kubernetes {OLDEST_KUBERNETES} from conda-forge (once)");
-    let package = format!("kubernetes-server={OLDEST_KUBERNETES}");
-    install(&micromamba, &prefix, &[&package])?;
-    Ok(programs)
+    })
 }
 
 /// Returns the directory with `argocd`, `redis-server` and the `helm` that Argo CD ships. Blocks to install them.
@@ -125,18 +120,28 @@ pub(super) fn oldest() -> anyhow::Result<Programs> {
 pub fn argo_cd() -> anyhow::Result<PathBuf> {
     const PACKAGES: [&str; 3] = ["argocd-cli=3.4.3", "kubernetes-helm=3.19", "redis-server"];
     Need::ArgoCd.ensure_allowed("Argo CD")?;
-    let _lock = lock("argo-cd")?;
-    let prefix = cache_dir()?.join(PACKAGES[0].replace('=', "-"));
-    if !["argocd", "helm", "redis-server"]
-        .iter()
-        .all(|name| prefix.join("bin").join(name).is_file())
-    {
-        let micromamba =
-            which("micromamba").context("Argo CD comes from conda-forge; install micromamba")?;
-        eprintln!("installing Argo CD from conda-forge (once)");
-        install(&micromamba, &prefix, &PACKAGES)?;
+    conda_bin(
+        &PACKAGES[0].replace('=', "-"),
+        &PACKAGES,
+        &["argocd", "helm", "redis-server"],
+    )
+}
+
+/// Returns the `bin` directory of the conda-forge prefix `name` in the cache. Blocks to install the packages if any of
+/// the programs is missing.
+fn conda_bin(name: &str, packages: &[&str], programs: &[&str]) -> anyhow::Result<PathBuf> {
+    let _lock = lock(name)?;
+    let prefix = cache_dir()?.join(name);
+    let bin = prefix.join("bin");
+    if programs.iter().all(|program| bin.join(program).is_file()) {
+        return Ok(bin);
     }
-    Ok(prefix.join("bin"))
+
+    let micromamba = which("micromamba")
+        .with_context(|| format!("{name} comes from conda-forge; install micromamba"))?;
+    eprintln!("installing {name} from conda-forge (once)");
+    install(&micromamba, &prefix, packages)?;
+    Ok(bin)
 }
 
 /// Returns the directory with `prometheus` and `promtool`. conda-forge lacks the latter. Debian's package is only
