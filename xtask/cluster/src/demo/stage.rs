@@ -346,6 +346,13 @@ impl Environment {
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
         println!("  {kubectl} get evictionholds -A -o wide --watch\n");
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
+        // On an existing cluster, `belay drain` would evict the user's own pods.
+        if let ClusterKind::Local { cluster, .. } = &self.kind
+            && let Ok(belay) = self.block_on(cluster.belay_binary())
+        {
+            println!("  {} drain {node}", belay.display());
+            println!("  # or, with kubectl:");
+        }
         println!("  {kubectl} drain {node} --ignore-daemonsets --delete-emptydir-data");
         println!(
             "  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled"
