@@ -263,8 +263,12 @@ impl Environment {
         })
     }
 
-    /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
     pub(super) async fn kubectl_drain(&self, node: &str) -> anyhow::Result<Running> {
+        self.kubectl(&self.drain_args(node)).start().await
+    }
+
+    /// Returns the arguments of a `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
+    fn drain_args<'a>(&self, node: &'a str) -> Vec<&'a str> {
         let mut args = vec![
             "drain",
             node,
@@ -274,7 +278,7 @@ impl Environment {
         if !self.is_local() {
             args.push("--pod-selector=app=web");
         }
-        self.kubectl(&args).start().await
+        args
     }
 
     /// Starts `belay drain`, which evicts all pods of the node.
@@ -353,7 +357,7 @@ impl Environment {
             println!("  {} drain {node}", belay.display());
             println!("  # or, with kubectl:");
         }
-        println!("  {kubectl} drain {node} --ignore-daemonsets --delete-emptydir-data");
+        println!("  {kubectl} {}", self.drain_args(&node).join(" "));
         println!(
             "  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled"
         );
