@@ -251,8 +251,9 @@ pub enum Phase {
     Active,
     /// The pod can be evicted for the rest of its drain. This is never reversed.
     Released,
-    /// The pod is gone, and its workload is fully available or 10 minutes have passed. Or the pod was not evicted, and
-    /// its drain has ended. Belay deletes the hold after `evictionHold.historyTTL`, or when the pod is held again.
+    /// The pod is gone, or it was not evicted and its drain has ended. After a Scale or single-replica handover, Belay
+    /// first waits up to 10 minutes for the workload to be available. Belay deletes the hold after
+    /// `evictionHold.historyTTL`, or when the pod is held again.
     Completed,
 }
 
