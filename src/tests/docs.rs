@@ -210,7 +210,7 @@ fn summary_lists_every_page() {
 }
 
 #[test]
-fn manual_has_at_most_60_000_words() {
+fn manual_has_at_most_54_000_words() {
     let book = links(&read("docs/SUMMARY.md"))
         .into_iter()
         .map(|page| format!("docs/{page}"));
@@ -219,7 +219,7 @@ fn manual_has_at_most_60_000_words() {
         .map(|page| read(&page).split_whitespace().count())
         .sum();
     assert!(
-        words <= 60_000,
+        words <= 54_000,
         "the manual has {words} words; remove repetition, or move algorithms to module comments"
     );
 }
