@@ -422,6 +422,18 @@ pub struct Port {
     pub protocol: String,
 }
 
+impl Port {
+    /// Returns the host port after API defaulting, or 0 if there is none. With `hostNetwork`, it defaults to the
+    /// container port (`defaultHostNetworkPorts` in `pkg/apis/core/v1/defaults.go`).
+    pub fn effective_host_port(&self, is_host_network: bool) -> i32 {
+        if is_host_network && self.host_port == 0 {
+            self.container_port
+        } else {
+            self.host_port
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Toleration {
     /// Empty matches all keys.

@@ -188,7 +188,11 @@ fn normalized_container(container: Container, is_host_network: bool) -> Containe
     resources
         .requests
         .retain(|name, amount| resources.limits.get(name) != Some(amount));
-    ports.retain(|port| port.host_port != 0 || is_host_network);
+
+    for port in &mut ports {
+        port.host_port = port.effective_host_port(is_host_network);
+    }
+    ports.retain(|port| port.host_port != 0);
 
     Container {
         resources,

@@ -29,15 +29,20 @@ fn apply(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web}}\nspec:\n  {fields}\n  \
          template: {{metadata: {{labels: {{app: web}}}}, spec: {pod_spec}}}\n"
     );
+    apply_manifest(&[pods, &[deployment]].concat(), &manifest)
+}
+
+/// Applies a manifest to a cluster that has these objects.
+fn apply_manifest(
+    objects: &[Value],
+    manifest: &str,
+) -> Result<(Overlay, Cluster), InvalidManifest> {
     let dir = TempDir::new();
-    let dump = Source::from(dir.write(
-        "cluster.json",
-        &json!([pods, &[deployment]].concat()).to_string(),
-    ));
+    let dump = Source::from(dir.write("cluster.json", &json!(objects).to_string()));
     let mut cluster = Cluster::read_with_related(&[dump], &Progress::default()).unwrap();
     let manifests = Manifests::read_for(
         Purpose::Forecast,
-        &[Source::from(dir.write("web.yaml", &manifest))],
+        &[Source::from(dir.write("web.yaml", manifest))],
         &[],
         &mut <_>::default(),
     )
@@ -154,6 +159,59 @@ fn default_protocol_of_a_sidecar_port_does_not_replace_the_pods() {
     let spec = json!({"containers": [{"name": "main"}], "initContainers": sidecars});
     let (overlay, _) = apply(&running, "replicas: 3", &spec.to_string()).unwrap();
     assert_eq!(overlay.rollout.created.len(), 0);
+}
+
+/// Returns a `hostNetwork` pod spec whose container and sidecar have one port each.
+fn host_network_spec(main_port: &Value, sidecar_port: &Value) -> Value {
+    json!({"hostNetwork": true, "containers": [{"name": "main", "ports": [main_port]}],
+        "initContainers": [{"name": "proxy", "restartPolicy": "Always", "ports": [sidecar_port]}]})
+}
+
+/// Returns a spec with the ports 80 and 90 as the API server stores it in a pod.
+fn defaulted_host_network_spec() -> Value {
+    host_network_spec(
+        &json!({"containerPort": 80, "hostPort": 80, "protocol": "TCP"}),
+        &json!({"containerPort": 90, "hostPort": 90, "protocol": "TCP"}),
+    )
+}
+
+#[test]
+fn default_host_port_does_not_replace_host_network_pods() {
+    let mut running = pods(["0"; 3]);
+    for (index, pod) in running.iter_mut().enumerate() {
+        pod["spec"] = defaulted_host_network_spec();
+        pod["spec"]["nodeName"] = json!(format!("node-{index}"));
+    }
+
+    for (main_port, replaced) in [
+        (json!({"containerPort": 80}), 0),
+        (json!({"containerPort": 80, "hostPort": 80}), 0),
+        (json!({"containerPort": 81}), 3),
+    ] {
+        let spec = host_network_spec(&main_port, &json!({"containerPort": 90}));
+        let (overlay, _) = apply(&running, "replicas: 3", &spec.to_string()).unwrap();
+        assert_eq!(overlay.rollout.created.len(), replaced, "{main_port}");
+    }
+}
+
+#[test]
+fn default_host_port_does_not_change_a_host_network_daemon_set() {
+    let daemon_set = |spec: &Value| {
+        json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"namespace": "shop", "name": "web"},
+            "spec": {"selector": {"matchLabels": {"app": "web"}},
+                "template": {"metadata": {"labels": {"app": "web"}}, "spec": spec}}})
+    };
+    // Before Kubernetes 1.28, the API server also set the default in templates.
+    let existing = [daemon_set(&defaulted_host_network_spec())];
+
+    for (main_port, changed) in [
+        (json!({"containerPort": 80}), 0),
+        (json!({"containerPort": 81}), 1),
+    ] {
+        let spec = host_network_spec(&main_port, &json!({"containerPort": 90}));
+        let (overlay, _) = apply_manifest(&existing, &daemon_set(&spec).to_string()).unwrap();
+        assert_eq!(overlay.rollout.daemon_sets.len(), changed, "{main_port}");
+    }
 }
 
 #[test]

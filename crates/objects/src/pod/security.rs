@@ -247,7 +247,7 @@ impl Check {
             Self::HostPath => spec.volumes.iter().any(|volume| volume.host_path.is_some()),
             Self::HostPorts => containers
                 .flat_map(|container| &container.ports)
-                .any(|port| port.host_port != 0),
+                .any(|port| port.effective_host_port(spec.host_network) != 0),
             Self::BaselineCapabilities => {
                 added_capabilities.any(|name| !BASELINE_CAPABILITIES.contains(&name.as_str()))
             }

@@ -176,9 +176,7 @@ fn apply_defaults(spec: &mut PodSpec) {
         insert_missing(&mut resources.requests, &resources.limits);
 
         for port in &mut container.ports {
-            if uses_host_network && port.host_port == 0 {
-                port.host_port = port.container_port;
-            }
+            port.host_port = port.effective_host_port(uses_host_network);
         }
     }
 
