@@ -289,6 +289,10 @@ pub struct PodFacts {
     pub lacks_pre_stop: bool,
     /// Set if a busy rule holds the pod's eviction.
     pub busy: Option<BusyHold>,
+    /// The pod is busy, but its rule does not own `do-not-disrupt`, so the annotation outlasts the hold.
+    pub has_foreign_do_not_disrupt: bool,
+    /// The same for `safe-to-evict`.
+    pub has_foreign_safe_to_evict: bool,
     /// Set if a busy rule holds the pod, and its replacements, while another member of its StatefulSet is not available.
     pub member_hold: Option<BusyHold>,
     /// How long the pod has been ready, or not ready. Set only for a StatefulSet's pod whose input shows the time.

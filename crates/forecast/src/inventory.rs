@@ -391,9 +391,14 @@ impl<'a> Inventory<'a> {
         now: Timestamp,
     ) -> Treatment {
         // A busy rule removes its own annotation when the job ends, and its hold already accounts for that wait.
-        if self.pod(pod).busy.is_some() {
+        let facts = self.pod(pod);
+        let rule_owns_do_not_disrupt = facts.busy.is_some() && !facts.has_foreign_do_not_disrupt;
+        let rule_owns_safe_to_evict = facts.busy.is_some() && !facts.has_foreign_safe_to_evict;
+        if rule_owns_do_not_disrupt {
             state.do_not_disrupt = None;
-        } else if rules.markers.contains(&Marker::SafeToEvict) {
+        }
+
+        if !rule_owns_safe_to_evict && rules.markers.contains(&Marker::SafeToEvict) {
             // `safe-to-evict` is only one of Cluster Autoscaler's rules. Budgets change, so the run checks them itself.
             match self.model.drainability(pod) {
                 Drainability::Blocked(blocker) if blocker != Blocker::Budget => {

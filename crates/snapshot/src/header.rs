@@ -76,6 +76,12 @@ pub struct BusyVerdict {
     pub rule: String,
     /// The time from the first eviction request to the hold's deadline.
     pub limit_seconds: u32,
+    /// The rule does not own the pod's `do-not-disrupt` annotation. Snapshots up to version 0.5 omit this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_foreign_do_not_disrupt: bool,
+    /// The same for `safe-to-evict`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_foreign_safe_to_evict: bool,
 }
 
 /// A kind that was not read.

@@ -1,7 +1,7 @@
 //! The annotations, labels and tolerations that make an eviction client wait for a pod, or skip it.
 //!
 //! `do-not-disrupt` also counts on DaemonSet and static pods. With a duration, it only delays the drain. If a busy rule
-//! holds the pod, the rule is assumed to have set the annotation, and the hold applies instead.
+//! holds the pod and owns the annotation, the hold applies instead.
 
 use belay_core::do_not_disrupt::DoNotDisrupt;
 use belay_core::drainability::Drainability;

@@ -92,11 +92,14 @@ impl Run<'_> {
         is_job && !inventory.pod(pod).is_pending
     }
 
-    /// A busy hold lets the job finish, unless the pod is deleted during the hold.
+    /// A busy hold lets the job finish, unless the pod is deleted before the hold ends.
     fn has_finished_in_hold(&self, pod: PodIndex, cause: Cause) -> bool {
-        let is_deleted_during_hold =
-            cause == Cause::Forced && matches!(self.denied.get(pod), None | Some(Denial::Busy));
-        self.inventory.pod(pod).busy.is_some() && !is_deleted_during_hold
+        let is_deleted_early = cause == Cause::Forced
+            && matches!(
+                self.denied.get(pod),
+                None | Some(Denial::Protected(_) | Denial::Busy)
+            );
+        self.inventory.pod(pod).busy.is_some() && !is_deleted_early
     }
 
     /// Reports a pod whose replacement can return to the draining node.

@@ -12,9 +12,12 @@ use belay_cluster::paging::list_selected;
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::discovery::{Resources, look_up};
+use belay_core::annotations::SAFE_TO_EVICT;
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::duration::saturating_seconds;
 use belay_decide::busy::eviction::ReadSource;
 use belay_decide::busy::{BusyPod, Rule, StateReason, evaluate_state};
+use belay_decide::ownership::{Holder, Key, Record, holder};
 use belay_decide::view::hold::HoldReason;
 use belay_forecast::{BusyHold, Facts};
 use belay_snapshot::{BusyVerdict, ForecastHeader, UnreadKind};
@@ -87,10 +90,16 @@ pub(super) fn apply_verdicts(
             .get(pod.workload)
             .and_then(|workload| by_namespace.get(workload.namespace.as_str()))
             .and_then(|by_name| by_name.get(pod.name.as_str()));
-        pod.busy = verdict.map(|verdict| BusyHold {
+        let Some(verdict) = verdict else {
+            continue;
+        };
+
+        pod.busy = Some(BusyHold {
             rule: verdict.rule.clone(),
             limit_seconds: verdict.limit_seconds,
         });
+        pod.has_foreign_do_not_disrupt = verdict.has_foreign_do_not_disrupt;
+        pod.has_foreign_safe_to_evict = verdict.has_foreign_safe_to_evict;
     }
 }
 
@@ -213,5 +222,15 @@ async fn evaluate_pod(
         name: pod.name.to_string(),
         rule: rule.spec.name.clone(),
         limit_seconds: saturating_seconds(hold.deadline.duration_since(now).as_secs()),
+        has_foreign_do_not_disrupt: is_foreign(pod, DO_NOT_DISRUPT),
+        has_foreign_safe_to_evict: is_foreign(pod, SAFE_TO_EVICT),
     }))
+}
+
+/// Returns whether another client owns this annotation, so that the pod's rule never changes it.
+fn is_foreign(pod: &BusyPod, annotation: &str) -> bool {
+    let record = Record::parse(pod.managed.as_deref());
+    let key = Key::annotation(annotation);
+    let value = pod.marks.get(&key).map(String::as_str);
+    holder(&record, &key, value) == Holder::Other
 }

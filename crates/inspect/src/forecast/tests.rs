@@ -1,3 +1,4 @@
+mod busy_pods;
 mod containers;
 mod control_planes;
 mod drain_plan;
@@ -555,6 +556,8 @@ fn ignored_eviction_client_is_not_held() {
             name: "web-abc-1".into(),
             rule: "jobs".into(),
             limit_seconds: 60,
+            has_foreign_do_not_disrupt: false,
+            has_foreign_safe_to_evict: false,
         };
         input.related.header.busy_pods = Some(vec![verdict]);
         let config = format!("evictionHold: {{enabled: true, ignoreEvictors: ['{entry}']}}");
@@ -801,6 +804,8 @@ fn anonymized_snapshot_has_the_same_holds() {
         name: "web-abc-1".into(),
         rule: "jobs".into(),
         limit_seconds: 60,
+        has_foreign_do_not_disrupt: false,
+        has_foreign_safe_to_evict: false,
     };
     original.related.header.busy_pods = Some(vec![verdict]);
     let mut snapshot = Vec::new();

@@ -202,6 +202,8 @@ fn anonymization_replaces_names_but_keeps_keywords() {
         name: "web-1".into(),
         rule: "acme-jobs".into(),
         limit_seconds: 60,
+        has_foreign_do_not_disrupt: false,
+        has_foreign_safe_to_evict: false,
     };
     cluster.related.header.busy_pods = Some(vec![verdict]);
     cluster.related.header.unread.push(UnreadKind {
