@@ -122,7 +122,7 @@ impl Report {
             }
         }
 
-        // Report the first attempt with the worst result.
+        // Start from the first attempt with the worst result.
         let ProbeOutcome {
             mut verdict,
             unread,

@@ -70,7 +70,7 @@ pub(crate) async fn run(
 
     let failed_task = wait_for_shutdown(&process).await;
 
-    // Release the lease only after all loops have stopped, so that they never write concurrently with the next leader.
+    // Stop the loops before releasing the lease. Otherwise they could write concurrently with the next leader.
     for task in loops.tasks {
         task.await.context("a controller loop failed")?;
     }
@@ -86,9 +86,9 @@ pub(crate) async fn run(
 
 /// Spawns the task that takes part in leader election until `resign` is canceled.
 ///
-/// It joins once the caches for eviction decisions have synced, so that a replica with empty caches cannot take the
-/// lease from a working replica. It also waits until the other caches for deletion costs have synced, or have an error
-/// that persists or needs intervention.
+/// It joins once the required caches for eviction decisions have synced, so that a replica with empty caches does not
+/// become the leader instead of a working replica. It also waits until the other caches for deletion costs have synced,
+/// or have an error that persists or needs intervention.
 fn start_election(
     options: &Options,
     process: &Process,

@@ -98,8 +98,9 @@ impl StartupConfig {
 }
 
 impl Process {
-    /// Connects to the cluster, and starts the signal handlers, the configuration reload and the watches that fill
-    /// `index` and the other caches. Supervised tasks run on `background`, but re-lists run on `lists` if it is set.
+    /// Creates the client, and starts the signal handlers, the configuration reload and the watches that fill `index`
+    /// and the other caches. Supervised tasks run on `background`. If `lists` is set, re-lists run there, except those
+    /// of discovered kinds.
     pub(super) async fn start(
         options: &Options,
         startup: StartupConfig,
@@ -263,7 +264,7 @@ pub(super) fn task_failure(task: &str) -> anyhow::Error {
     anyhow!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines")
 }
 
-/// Returns the readiness conditions: the server is not shutting down, and its caches have synced.
+/// Returns the readiness conditions: the server is not shutting down, and the given caches are treated as synced.
 ///
 /// A cache that only busy rule inputs, EvictionRequests or deletion costs need stops blocking readiness once its error
 /// persists or needs intervention, such as a missing permission. One broken rule must not disable everything else.

@@ -70,7 +70,7 @@ impl Eq for Ca {}
 
 impl Ca {
     /// Generates a CA: P-256, valid from one hour before `now` until [`CA_LIFETIME`] after it, path length 0.
-    /// The common name is `name` plus eight hex digits of the key ID, which makes it unique.
+    /// The common name is `name` plus eight hex digits of the key ID, to distinguish it from the cluster's other CAs.
     pub fn generate(name: &str, now: Timestamp) -> Result<Self, GenerateError> {
         let fail = || GenerateError::new("a CA certificate");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(fail())?;
