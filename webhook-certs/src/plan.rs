@@ -254,7 +254,7 @@ fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
 
     let next_validity = next.certificate().validity;
     if !next_validity.contains(now) || next_validity.renew_at() <= now {
-        // The next CA waited too long for the bundles to sync, or was generated with a wrong clock.
+        // The next CA waited too long for its activation, or was generated with a wrong clock.
         return Step::Publish;
     }
     if !active_validity.contains(now) {

@@ -103,8 +103,8 @@ pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyh
     }
 }
 
-/// Stops Belay and then cleans up, as an uninstall requires. As a hook, it does neither if a tool other than Helm or
-/// Argo CD installed Belay.
+/// Stops Belay and then cleans up, as an uninstall requires. As a hook, it does neither if it finds an installation
+/// that is not from Helm or Argo CD.
 async fn stop_and_clean(
     installation: &Installation<'_>,
     options: &Options<'_>,
