@@ -138,7 +138,8 @@ impl Installation<'_> {
         })
     }
 
-    /// Performs the writes of [`Self::stop`]. Returns whether evictions still reach the webhook.
+    /// Performs the writes of [`Self::stop`]. Returns whether evictions still reach the webhook, or in a dry run,
+    /// whether they would after the real writes.
     async fn disable(&self, dry_run: bool) -> Result<bool, ApplyError> {
         let deleted = self
             .delete::<ValidatingWebhookConfiguration>(self.validating, dry_run)

@@ -496,7 +496,7 @@ impl State {
 
 #[cfg(test)]
 impl BusyIndex {
-    /// Returns whether every map is empty, including the secondary indexes.
+    /// Returns whether no object is cached, and no secondary index refers to one.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
         let Self {

@@ -109,8 +109,8 @@ impl Indexed for PodView {
             });
         }
 
-        // Skip unchanged pods, which are the majority: a thread that is preempted while it holds the write lock blocks
-        // all requests. If a pod is listed twice, the last entry wins, even if it equals the cached pod.
+        // Skip unchanged pods, which are the majority in a re-list: a thread that is preempted while it holds the write
+        // lock blocks all readers. If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         let has_duplicates = names.len() != listed.len();
         if !has_duplicates {
             listed.retain(|pod| !is_up_to_date(index, pod));

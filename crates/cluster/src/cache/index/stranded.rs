@@ -56,7 +56,7 @@ impl State {
             return;
         }
 
-        // Before a node is added, forget those that are no longer being removed.
+        // Nothing else shrinks `departed`, so before a node is added, forget those that have no removal signal anymore.
         if !stranded.departed.contains_key(node) {
             stranded
                 .departed
@@ -80,11 +80,12 @@ impl State {
 }
 
 impl Index {
-    /// Returns the creation time of the oldest unschedulable pod of another workload that replaces a pod evicted from
-    /// the held pod's node.
+    /// Returns the creation time of the oldest unschedulable pod of another workload that replaces a pod that left the
+    /// held pod's node. Ignores pods that were created more than `OBSERVATION_LAG` before the drain started. Returns
+    /// `None` if the node has no removal signal.
     ///
-    /// If the cache started after the eviction was requested, it may have missed evictions. Then an unschedulable pod
-    /// that was created since the drain started also counts if its workload has no unreleased hold.
+    /// If the cache started after the eviction was requested, it may have missed evictions. Then a pod is also treated
+    /// as a replacement if its workload has no unreleased handover hold.
     pub fn stranded_since(
         &self,
         query: &OutlookQuery,

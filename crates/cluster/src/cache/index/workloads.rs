@@ -235,7 +235,7 @@ impl State {
         }
     }
 
-    /// Returns a policy with the Deployments that it selects in its namespace.
+    /// Returns a policy with the Deployments, or the Rollout, that it selects in its namespace.
     fn policy_state<'a>(
         &'a self,
         namespace: &str,
@@ -402,7 +402,7 @@ impl State {
 }
 
 impl Index {
-    /// Calls `query` with the facts about a pod that is being evicted. `query` runs under the index's read lock.
+    /// Calls `query` with the facts from which a pod's eviction is decided. `query` runs under the index's read lock.
     pub fn with_eviction_facts<R>(
         &self,
         namespace: &str,
@@ -441,7 +441,8 @@ impl Index {
     }
 
     /// Calls `query` with a workload whose handover is in progress or can start because of node removal. Returns `None`
-    /// if the workload has no holds, nothing to revert, and no pod whose node's removal can start a handover.
+    /// if the workload has no handover holds, no surge or `minReadySeconds` to revert, and no pod whose node's removal
+    /// can start a handover.
     ///
     /// Holds are matched by the workload's name, so they can belong to a deleted Deployment with another UID.
     pub fn with_workload<R>(
