@@ -229,8 +229,8 @@ impl Elector {
             Err(_) => self.record_error("the request to the API server timed out".to_owned()),
         }
 
-        // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
-        // passes between two ticks, so `was_leading` cannot detect it.
+        // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline can pass
+        // between two ticks, and `was_leading` would then miss the loss.
         if !self.leadership.is_leader() && self.leadership.step_down() {
             tracing::warn!(
                 lease = %self.name,

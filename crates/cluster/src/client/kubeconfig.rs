@@ -76,8 +76,8 @@ impl Files {
         }
     }
 
-    /// Reads the files and merges them. Returns `None` if they have neither a cluster nor a current context. Only then
-    /// may Belay use the cluster of its own pod.
+    /// Reads the files and merges them. Returns `None` if they have neither a cluster nor a current context, and no
+    /// file from `--kubeconfig` or `$KUBECONFIG` is missing. Only then may Belay use the cluster of its own pod.
     pub(super) fn merge(&self) -> Result<Option<Kubeconfig>, ClientError> {
         if self.paths().iter().any(|path| is_content(path)) {
             let problem =

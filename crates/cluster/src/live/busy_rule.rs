@@ -52,7 +52,7 @@ impl BusyRuleCheck<'_> {
     }
 
     /// Decides from the cache, and again after a live read if that decision requests one. Returns `None` if no rule
-    /// governs the pod.
+    /// governs the pod at the start, or if the read failed and no rule governs the pod any more.
     async fn step(
         &self,
         request: &hold::Request<'_>,

@@ -91,7 +91,8 @@ pub async fn list_launches(
 }
 
 /// Checks whether the workload's newest unschedulable pod could use a node that is launching or returning, or whether
-/// anti-affinity to its own workload excludes every node. Reads nothing if the workload has no such pod.
+/// anti-affinity to its own workload excludes every node that it could otherwise use. Reads nothing if the workload has
+/// no such pod.
 pub(super) async fn capacity(
     client: &Client,
     namespace: &str,
