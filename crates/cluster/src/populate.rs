@@ -99,8 +99,8 @@ impl WatchHealth {
     }
 }
 
-/// Starts the watches for eviction decisions (for handovers, or only for busy pods), and the watches of pods, nodes and
-/// their workloads for deletion costs. If both need one of these kinds, they share its watch.
+/// Starts the main watches for eviction decisions and deletion costs. If both need pods, nodes or workloads, they share
+/// those watches. [`watch_busy_inputs`] and [`watch_cost_inputs`] start further ones.
 pub fn start_watches(
     watches: &Watches,
     index: &Index,
@@ -128,7 +128,7 @@ pub fn start_watches(
     if handovers || costs {
         health.add(shared.watch_replica_sets(), handovers, costs);
         // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
-        // ReplicaSet repeats its Deployment's annotations, and pods with an unknown owner keep their current cost.
+        // Deployment's newest ReplicaSet repeats its annotations, and pods with an unknown owner keep their cost.
         health.add(shared.watch_deployments(), handovers, false);
     }
     if costs {

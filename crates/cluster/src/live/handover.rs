@@ -79,8 +79,8 @@ async fn read_outlook(
         budget_denies,
         ..Outlook::default()
     };
-    // A budget's denial is enough to continue the hold, and listing Events is expensive. An exclusion overrides the
-    // denial, unless Events show that an autoscaler is adding a node.
+    // Listing Events is expensive. If a budget denies the eviction, they can decide whether the hold continues only if
+    // there is an exclusion, which overrides the denial unless they show that an autoscaler is adding a node.
     if budget_denies && capacity.exclusion.is_none() {
         return Ok(outlook);
     }

@@ -10,9 +10,9 @@ use super::{Exclusion, MAX_NODES, get_node};
 use crate::apply::ApplyError;
 use crate::live::placement::PodPlacement;
 
-/// For each topology key with which the pod requires anti-affinity to its own workload, returns a `NotIn` requirement
-/// with the domains of `own_nodes`. Omits a key that none of those nodes has. Returns nothing if `own_nodes` has more
-/// than [`MAX_NODES`] nodes.
+/// For the topology key of each required anti-affinity term that [`selects_own_pods`] accepts, returns a `NotIn`
+/// requirement with the domains of `own_nodes`. Omits a key that none of those nodes has. Returns nothing if
+/// `own_nodes` has more than [`MAX_NODES`] nodes.
 pub(super) async fn free_domains(
     client: &Client,
     namespace: &str,
