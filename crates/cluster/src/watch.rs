@@ -357,7 +357,7 @@ impl Watches {
         self.start_named(what, what.into(), api, config, project, sink)
     }
 
-    /// Starts a watch whose name differs from its task name, for a purpose that needs several watches.
+    /// Like [`Self::start`], but names the task separately, so that several watches can share a task name.
     pub fn start_named<K, V>(
         &self,
         task: &'static str,
@@ -408,7 +408,7 @@ pub async fn run<K, V>(
         let mut listed = Vec::new();
 
         loop {
-            // A list is never abandoned, because an overloaded API server would be as slow with the next one.
+            // Do not restart a list in progress, because an overloaded API server would be as slow with the next one.
             let may_relist = health.is_failing() && !health.state.lock().is_listing;
             let event = tokio::select! {
                 event = stream.next() => event,

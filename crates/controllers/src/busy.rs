@@ -262,7 +262,8 @@ impl Controller {
         None
     }
 
-    /// Logs each pod patch, each deleted owner and each hold that ends. Also counts those holds in the metrics.
+    /// Logs each pod patch, each deleted owner and each status update that ends a hold. Also counts those holds in the
+    /// metrics. The deletion of an open hold is neither logged nor counted.
     fn log_decision(&self, key: &PodKey, sequence: &[Action]) {
         for action in sequence {
             match action {

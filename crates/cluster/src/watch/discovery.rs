@@ -343,7 +343,7 @@ impl KindDiscovery {
             .report_error(&format!("API discovery failed: {problem}"), false);
     }
 
-    /// Waits until discovery returns something other than `served`.
+    /// Waits until discovery returns a result other than `served`. Ignores failed lookups and an unconfirmed absence.
     async fn changed(&self, served: &ServedKind) {
         let mut waited = Duration::ZERO;
         loop {
@@ -359,7 +359,7 @@ impl KindDiscovery {
                 Ok(Some(discovered)) if discovered == *served => {}
                 Ok(Some(_)) => return,
                 // Confirm with a second lookup. An API server that is starting or upgrading can briefly omit the
-                // kind, and the state of every pod whose rule reads it would become unknown.
+                // kind, which can make a pod's state unknown if its busy rule reads that kind.
                 Ok(None) => {
                     tokio::time::sleep(MISSING_KIND_INTERVAL).await;
                     if matches!(self.look_up().await, Ok(None)) {
