@@ -228,8 +228,8 @@ impl Controller {
         }
     }
 
-    /// Ranks the nodes if anything changed, and reports the result if this replica is the leader. Returns the pods to
-    /// reconcile.
+    /// Ranks the nodes if anything relevant changed, and reports the result if this replica is the leader. Returns the
+    /// pods to reconcile.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
         let full_resync = self.state.full_resync.swap(false, Ordering::Relaxed);
         let (mut outcome, duration) = self.costs.reconcile(now);

@@ -127,7 +127,7 @@ impl Controller {
         let retry_at = self
             .perform_plans(key, &plans, &cached.evictions, now)
             .await;
-        // After a failure, use its retry delay. An earlier attempt would fail again.
+        // After a failure, use its retry delay. An earlier attempt would probably fail again.
         retry_at.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
     }
 

@@ -269,7 +269,8 @@ impl Controller {
         self.evicting.retain(|id, _| is_running(id));
     }
 
-    /// Advances each running command, and updates `plan` in between. Returns the shortest delay, or the first error.
+    /// Advances each running command, and reads `plan` again in between. Fails immediately if that read fails.
+    /// Otherwise returns the shortest delay, or the first error of a command.
     async fn advance_all(
         &mut self,
         plan: &mut ConsolidationPlan,
@@ -305,7 +306,7 @@ impl Controller {
     ) -> Result<Option<Duration>, ApplyError> {
         let mut observed = observe::observe(&self.shared.client, &self.planner, plan, id).await?;
         self.observe_evictions(&mut observed).await?;
-        // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
+        // If the cache was lost in the meantime, an object that it did not return may still exist.
         if !self.planner.is_synced() {
             return Ok(Some(POLL_INTERVAL));
         }
@@ -405,7 +406,8 @@ impl Controller {
     }
 
     /// Backs off from NodePools in which a recent replacement node was removed, presumably by Karpenter's
-    /// consolidation. Skips the NodePools in `consolidation.executeNodePools`, which Karpenter does not consolidate.
+    /// consolidation. Skips the NodePools in `consolidation.executeNodePools`, where a budget should stop Karpenter
+    /// from consolidating underutilized nodes.
     fn back_off_undone_pools(&mut self) {
         let is_undone = |replacement: &Replacement| {
             let is_execute_pool = self

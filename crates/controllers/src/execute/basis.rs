@@ -44,8 +44,8 @@ impl ValidationInputs {
         }
     }
 
-    /// Returns whether the inputs still match the API server, ignoring pods that have left the nodes. Returns `false`
-    /// if the simulation had no NodeClaims.
+    /// Returns whether the inputs still match the API server, ignoring pods that have left the nodes or that
+    /// [`live_pods`] omits. Returns `false` if the simulation had no NodeClaims.
     pub(super) async fn is_current(
         &self,
         request: &ValidationRequest,

@@ -161,7 +161,7 @@ impl CommandSearch {
         let mut pools = plan_options.execute_node_pools.clone();
         let mut refused = unusable_pools(cluster, &pools);
         pools.retain(|pool| refused.iter().all(|refused| refused.node_pool != *pool));
-        // These pools are reported, but still searched.
+        // Report these pools without excluding them, because a node can be removed without a replacement.
         let without_replacements = belay_planner::pools_without_replacements(cluster, &pools);
         refused.extend(without_replacements.into_iter().map(refused_pool));
 

@@ -63,7 +63,7 @@ impl Controller {
 
         let have_all_pods_moved =
             execution.remaining(&observed.pods).next().is_none() && observed.unreplaced.is_none();
-        // The deletion of the nodes must not depend on a watch, which can lag or fail.
+        // Once all pods have moved, a lagging or failing watch could hide a pod that must delay the nodes' deletion.
         let unscheduled = match self.unscheduled.list() {
             Some(cached) if !have_all_pods_moved => cached,
             _ => unscheduled_pods(&self.shared.client).await?,
