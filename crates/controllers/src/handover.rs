@@ -183,7 +183,7 @@ impl Controller {
             return None;
         };
 
-        // If the reads fail or are outdated, the first decision is still executed.
+        // Failed or outdated reads must not block the writes of the first decision.
         let mut read_retry = None;
         if decision.needs_live_reads() {
             match self.decide_again(key, &decision, reads, now).await {
@@ -634,8 +634,8 @@ fn uncached_pods(holds: &[HoldAndPod<'_>], now: Timestamp) -> Vec<UncachedPod> {
         .collect()
 }
 
-/// Logs the main writes of a handover. Other writes, such as restoring `minReadySeconds`, updating a surge record or
-/// marking a pod without detaching it, are not logged here.
+/// Logs the main writes of a handover. Other writes, such as restoring `minReadySeconds`, updating only a surge record
+/// or marking a pod without detaching it, are not logged here.
 fn log_action(key: &WorkloadKey, action: &Action) {
     match action {
         Action::MarkPod {

@@ -89,7 +89,7 @@ impl Controller {
         let job = move |mut model: Model, _: &mut dyn FnMut() -> bool| {
             live.add_to(&mut model.builder);
             let cluster = model.builder.finish(model.now, model.options);
-            // A starting API server briefly denies all requests. If the denials persist, the step times out.
+            // Wait instead of withdrawing the command, because a starting API server briefly denies all requests.
             if unread_for_commands(&cluster).is_some() {
                 return None;
             }

@@ -61,8 +61,8 @@ impl Refusals {
         }
     }
 
-    /// Records the error if it rejects an [`Action::Surge`], an [`Action::PatchTemplate`] or the detachment of a pod.
-    /// Returns its message, unless the workload already had a rejection.
+    /// If the error rejects an [`Action::Surge`], an [`Action::PatchTemplate`] or the detachment of a pod, records and
+    /// returns its message. If the workload already has a rejection, only sets its retry time and returns `None`.
     pub(super) fn record_failure(
         &self,
         key: &WorkloadKey,

@@ -117,9 +117,9 @@ impl Cache {
             .chain(self.types.iter().map(|(_, health)| health))
     }
 
-    /// Returns the kinds that Belay is denied access to, with the reasons.
+    /// Returns the kinds that have an [access error](Health::access_error), with the reasons.
     ///
-    /// Fails if access to nodes or pods is denied, or if the cache of any kind that is not denied is out of sync.
+    /// Fails if nodes or pods have one, or if the cache of a kind that has none is out of sync.
     pub(super) fn denied_kinds(&self) -> Result<Vec<UnreadKind>, String> {
         let kinds = self
             .kinds

@@ -90,7 +90,7 @@ impl Planner {
     /// Runs `job` on the current objects. `edit` can modify each object, or drop it by returning `false`.
     ///
     /// `job` receives a closure that returns whether to continue. That closure returns `false` after
-    /// `consolidation.deadline` or on cancellation, which happens when leadership is lost or this future is dropped.
+    /// `consolidation.deadline` or on cancellation, such as when leadership is lost or this future is dropped.
     ///
     /// Returns `None` if the job could not start or finish, as when the cache is not synced or the job is cancelled.
     /// Returns a message instead of running the job if an object that could forbid a node's removal cannot be parsed.
