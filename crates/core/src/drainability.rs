@@ -136,7 +136,8 @@ impl Blocker {
 }
 
 /// Returns the result of the first rule that decides. The order is that of Cluster Autoscaler's `Default`, except that
-/// finished pods are checked before the pod's controller. The check for expendable pods is not part of `Default`.
+/// finished pods are checked before the pod's controller and `safe-to-evict: "true"`. The check for expendable pods is
+/// not part of `Default`.
 pub fn drainability(pod: &Facts<'_>, settings: &Settings, now: Timestamp) -> Drainability {
     use Drainability::Blocked;
 

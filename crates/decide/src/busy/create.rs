@@ -15,8 +15,8 @@ use crate::ownership::{self, Key, Record, Removals};
 
 /// Returns the labels and annotations to add to a new pod, including the ownership record.
 ///
-/// Belay does not manage a key that is already set in the create request. The result is empty for a mirror pod, a pod
-/// that already has an ownership record, and a recovery rule.
+/// The result omits keys that the create request already sets. It is empty for a mirror pod, a pod that already has an
+/// ownership record, and a recovery rule.
 pub fn first_hints(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> BTreeMap<Key, String> {
     let pod = inputs.pod;
     if pod.mirror || pod.managed.is_some() || rule.spec.wait_for.is_recovery() {

@@ -478,8 +478,8 @@ impl EvictionCheck<'_> {
         match (memory.job_started, job_started) {
             // Without an EvictionHold, the controller can miss the drain and write a new busy-since for the next job.
             (Some(_), Some(_)) if is_same_drain => true,
-            // The controller has now written busy-since for the job of the first request. A later time belongs to
-            // another job: the drain was abandoned, or the pod was starting for a long time.
+            // The controller has now written busy-since, presumably for the job of the first request. A time after this
+            // limit is treated as another job's, as after an abandoned drain or a long startup.
             (None, Some(since)) => {
                 since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN)
             }

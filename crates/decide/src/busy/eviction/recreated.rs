@@ -35,7 +35,7 @@ const RETRY_WINDOW: SignedDuration = SignedDuration::from_mins(2);
 const CORDON_CACHED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Denies a request that looks like a retry for the pod's predecessor. Returns `None` for any other request, and if
-/// this pod is held, is on its predecessor's node, or is on a node that may be draining.
+/// this pod is or was held, is on its predecessor's node, or is on a node that may be draining.
 pub(super) fn decide(
     request: &Request<'_>,
     facts: &Facts<'_>,

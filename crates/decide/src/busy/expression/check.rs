@@ -303,8 +303,8 @@ impl<'a> TypeChecker<'a> {
         self.result_type(call, &types)
     }
 
-    /// Returns the type of a call whose operands have these types. Reports an error if their types must match but do
-    /// not.
+    /// Returns the type of a call whose operands have these types. Reports mismatched types in a comparison, in `in`
+    /// with a list, and in `+` or `-` on scalars.
     fn result_type(&mut self, call: &CallExpr, types: &[Type<'a>]) -> Type<'a> {
         match (call.func_name.as_str(), types) {
             (op::ADD, [_, list @ Type::List(_)])
