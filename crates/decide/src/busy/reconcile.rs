@@ -195,7 +195,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&ControllerMemory>) -> Plan {
     }
     holds::reconcile(input, Some(&observed), &mut plan);
 
-    // Only the debounce after a job and the check for an abandoned hold need the idle time.
+    // A later reconcile needs the idle time only after a job, or to detect an abandoned hold.
     let was_busy = valid_busy_since(pod, now).is_some()
         || memory.busy_since.is_some()
         || !input.holds.is_empty();
@@ -286,7 +286,7 @@ fn reconcile_hints(
     plan_hint_patch(input, observed, hint_state, &mut memory.removals, plan);
 }
 
-/// Returns the hint state after applying the debounce and `maxBusy`. `busy_since` is the start of the pod's latest job.
+/// Returns the hint state after applying the debounce and `maxBusy`, which is measured from `busy_since`.
 fn debounced_hint_state(
     observed: &ObservedPod<'_>,
     busy_since: Option<Timestamp>,

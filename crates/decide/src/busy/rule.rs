@@ -333,7 +333,7 @@ impl Rule {
     }
 }
 
-/// Checks everything in a rule except its expressions.
+/// Validates a rule, except its expressions.
 fn validate(spec: &RuleSpec) -> Result<(), RuleError> {
     if !is_valid_name(&spec.name) {
         return Err(RuleError::Name(spec.name.clone()));
@@ -478,7 +478,7 @@ fn is_valid_name(name: &str) -> bool {
     is_dns_label(name) && name.len() <= MAX_NAME
 }
 
-/// Compiles each state's expression, which can read only the variables that the rule defines.
+/// Compiles each state's expression. Fails if an expression reads a variable that is not available in this rule.
 fn compile_states(spec: &RuleSpec) -> Result<Vec<(State, Expression)>, RuleError> {
     let known: Vec<_> = VARIABLES
         .into_iter()

@@ -118,7 +118,7 @@ impl Drain {
             return Vec::new();
         }
 
-        // Like Karpenter, evicts a node's critical pods after its other pods have terminated
+        // Like Karpenter, evicts a node's critical pods after its other moved pods have terminated
         // (`pkg/controllers/node/termination/terminator/terminator.go`, `groupPodsByPriority`).
         let nodes_with_other_pods: BTreeSet<&str> = execution
             .remaining(pods)

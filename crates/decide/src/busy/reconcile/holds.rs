@@ -73,7 +73,7 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
 }
 
 /// Completes the hold of a pod that no longer exists or that no rule selects. If the pod exists and is neither
-/// terminating nor finished, first waits for [`UNGOVERNED_GRACE`].
+/// terminating nor finished, first waits until the hold is [`UNGOVERNED_GRACE`] old.
 fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
     let until = saturating_add(hold.spec.requested_at, UNGOVERNED_GRACE);
@@ -227,7 +227,8 @@ fn end_of_hold(
 
 /// Returns the outcome and the message if the hold of a recovery rule ends now.
 ///
-/// A recovery does not end the hold before its deadline, because the member can fail again before the client retries.
+/// A recovery alone does not release the hold before its deadline, because the member can fail again before the client
+/// retries.
 fn end_of_recovery_hold(
     hold: &HoldView,
     observed: &ObservedPod<'_>,
@@ -265,8 +266,8 @@ fn end_of_recovery_hold(
 /// Deletes the pod's owner once. An `Active` hold means that the owner is already deleted.
 ///
 /// The object must be the owner that the rule resolves, be namespaced, and have no other unfinished pod that a rule
-/// selects: a hold does not authorize deleting whatever it specifies. A hold that stays pending stops blocking the
-/// eviction (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
+/// selects: a hold does not authorize deleting whatever it specifies. Unless the owner is terminating, a hold that
+/// stays pending stops blocking the eviction (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
 fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action> {
     let (OwnerLookup::Owner(owner), Some(owner_rule)) = (observed.owner, &observed.rule.spec.owner)
     else {
