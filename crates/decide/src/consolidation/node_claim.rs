@@ -67,7 +67,7 @@ pub fn node_claim(
     let mut annotations = claim_annotations(pool, needs)?;
     let mut labels = claim_labels(pool, needs);
 
-    // Without the annotation, Karpenter would remove the node as empty before the pods are scheduled on it.
+    // Without `do-not-disrupt`, Karpenter could remove the node as empty before the pods are scheduled on it.
     if annotations.contains_key(DO_NOT_DISRUPT) {
         labels.insert(REPLACEMENT.to_owned(), "true".into());
     } else {

@@ -92,7 +92,8 @@ impl Pacing {
             .any(|pool| !self.has_waited_enough(pool, now))
     }
 
-    /// Records a completed or withdrawn command. Its pods are split evenly among its pools.
+    /// Records a completed or withdrawn command. If its evictions had started, its planned moves are counted as
+    /// evictions, split evenly among its pools.
     pub fn record_finished(
         &mut self,
         execution: &Execution,

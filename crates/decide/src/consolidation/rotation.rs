@@ -128,8 +128,8 @@ impl PoolRotation {
         // The next replacement could cause another unplanned node, and then undo the savings again.
         self.back_off_from_replacements(&execution.replacements, now);
 
-        // An unplanned node may host the very pods that were moved, so it inherits the sources' failure count. If this
-        // repeats, the backoff grows each time.
+        // An unplanned node may host the very pods that were moved, so it inherits the sources' highest failure count.
+        // If this repeats, the backoff grows up to its limit.
         let prior_failures = execution
             .sources
             .iter()

@@ -323,7 +323,8 @@ impl Command<'_> {
         Ok(are_all_initialized)
     }
 
-    /// Returns a replacement's NodeClaim, unless the launch has failed.
+    /// Returns a replacement's NodeClaim. Withdraws the command if the NodeClaim is missing or being deleted, or was
+    /// not launched or initialized in time.
     fn replacement_claim(&self, replacement: &Replacement) -> Result<&NodeClaimView, Withdrawal> {
         let name = &replacement.node_claim;
         let failed = |problem: &str| {
@@ -352,7 +353,8 @@ impl Command<'_> {
         Ok(claim)
     }
 
-    /// Validates the command with the replacements that were launched, and starts the removal if it is still valid.
+    /// Validates the command with the replacements that were launched. Starts the removal if the command is still
+    /// valid and the replacement nodes have the drivers that their pods need.
     fn final_validation(&self, sources: &[&Source]) -> Result<Next, Withdrawal> {
         let validated = self.input.verdict.cloned().transpose()?;
         match validated {

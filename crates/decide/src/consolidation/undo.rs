@@ -64,9 +64,10 @@ fn first_leftover(observed: &ObservedState) -> Option<Reference> {
     })
 }
 
-/// Returns the actions that clean up after a command, whether or not it completed. A replacement is kept if it has
-/// pods, or if it is initialized and `pods_move` is set, which means that a source may have been deleted. Otherwise it
-/// is deleted. Always removes the taint from `sources`, because `observed` may predate the taint.
+/// Returns the actions that clean up after a command, whether or not it completed. A replacement is kept if its node
+/// has [`NodeView::has_pods`] set, or if it is initialized and `pods_move` is set, which means that a source may have
+/// been deleted. Otherwise it is deleted. Always removes the taint from `sources`, because `observed` may predate the
+/// taint.
 pub(super) fn undo(observed: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
     let mut actions = Vec::new();
     let replacements = || observed.claims.iter().filter(|claim| claim.is_replacement);

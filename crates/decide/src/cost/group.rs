@@ -133,9 +133,9 @@ pub(super) fn is_recently_freed(freed: Timestamp, options: &Options, now: Timest
 /// protected node does not get the lowest rank because it is also cordoned.
 ///
 /// An exhausted PodDisruptionBudget immediately prevents a normal node from getting a rank, but removes an existing
-/// rank only after `settle`. Every rolling update exhausts budgets briefly, and values must not flap. A blocking pod
+/// rank only after `settle`. Rolling updates often exhaust budgets briefly, and values must not flap. A blocking pod
 /// removes the rank immediately, because the node cannot be emptied. `freed` is when the last blocking pod left. A
-/// normal node gets no rank for `settle` after that.
+/// normal node gets no rank for one to two `settle` periods after that.
 pub(super) fn group(
     facts: &NodeFacts,
     occupancy: &Occupancy,
@@ -165,7 +165,7 @@ pub(super) fn group(
 
     match facts.keep {
         None => {}
-        // The node would not be removed for being empty, but it is being removed anyway.
+        // The node would not be removed for being empty, but it is draining or has drifted.
         Some(KeepReason::ConsolidationOff | KeepReason::FixedGroup) if is_removed_anyway => {}
         Some(keep) => return Err(Protection::Node(keep)),
     }

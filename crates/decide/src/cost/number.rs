@@ -46,7 +46,7 @@ fn fill_window(ranks: &mut [Option<i32>], mut window: Range<usize>, step: i32) -
             return renumbered;
         }
 
-        // Renumber with gaps of at least half a step, or the next added node would force another renumbering.
+        // Require room for about half a step per rank, or the next added node could force another renumbering.
         min_gap = (step / 2).max(2);
         let is_at_an_end = window.start == 0 || window.end >= ranks.len();
         let wider = if is_at_an_end {

@@ -164,8 +164,8 @@ impl Pods {
             .filter_map(|entry| entry.known.pod.set.as_ref())
     }
 
-    /// Inserts a pod, and returns its ID and the previous pod with that name. A known pod of a ReplicaSet keeps its
-    /// desired value. For a new one, the desired value starts as the value that ranking wrote, if any.
+    /// Inserts a pod, and returns its ID and the previous pod with that name. A pod of a ReplicaSet keeps its desired
+    /// value if its UID is unchanged. For a new one, the desired value starts as the value that ranking wrote, if any.
     pub(super) fn insert(&mut self, known: KnownPod) -> (usize, Option<KnownPod>) {
         let pod = &known.pod;
         let previous = self.remove(&pod.namespace, &pod.name);

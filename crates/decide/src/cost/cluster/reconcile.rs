@@ -239,7 +239,7 @@ impl Cluster {
         changes
     }
 
-    /// Computes a new ranking, incrementally if possible. Afterward, no node is dirty.
+    /// Computes a new ranking, which can reuse verdicts of the last one. Clears `dirty.nodes` and `dirty.all_nodes`.
     fn next_ranking(&mut self, now: Timestamp) -> Ranking {
         let nodes = &self.nodes;
         let options = &self.options;
@@ -277,7 +277,7 @@ impl Cluster {
         pods_to_write: &mut BTreeSet<NamespacedName>,
         now: Timestamp,
     ) {
-        // If the ReplicaSet is not known yet, its pods keep their current values.
+        // If the ReplicaSet is not known, its pods keep their desired values.
         let Some(known) = self.sets.get(uid) else {
             return;
         };

@@ -47,8 +47,8 @@ impl Cluster {
         self.track_writers(id, previous_owner, now);
     }
 
-    /// Records a write to the pod's value by another client, which can start a pause or mark the workload as steered.
-    /// `previous_owner` is `None` if the pod is new.
+    /// Checks whether another client changed the value of a ReplicaSet's pod. Such a change can start or extend a
+    /// pause, and can mark or unmark the workload as steered. `previous_owner` is `None` if the pod is new.
     fn track_writers(&mut self, id: usize, previous_owner: Option<CostOwner>, now: Timestamp) {
         let Some(entry) = self.pods.get(id) else {
             return;
