@@ -345,8 +345,8 @@ fn apply_tiers(
     for (bound, tier) in to_tier.iter().zip(tiers) {
         values[bound.index] = bound.value_in(tier, final_encoding);
     }
-    // A pod that has long been unready keeps its tier for when it recovers. Unless the encoding is tall, its value
-    // still encodes the node's rank.
+    // A pod that has long been unready keeps its tier for when it recovers, if its value already uses `encoding`.
+    // Unless the final encoding is tall, that value still encodes the node's rank.
     for bound in long_unready {
         values[bound.index] = bound.value_in(bound.current_tier(encoding), final_encoding);
     }

@@ -24,9 +24,9 @@ use crate::view::{PodView, Strategy};
 /// `consolidateAfter`, so a cycle needs a short value.
 const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(5);
 
-/// Releases the new holds that would continue a cycle, unless Belay can write leases and this Karpenter version reads
-/// them. Breaks if it released any, or if the version must be read first, so that the plan is executed before any
-/// handover starts.
+/// Releases the new holds that would continue a cycle, if Belay cannot write leases or Karpenter is known to ignore
+/// them. Breaks if it released any, or if Karpenter's version must be read first, so that the plan is executed before
+/// any handover starts.
 pub(super) fn skip_repeated_handovers(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -46,7 +46,7 @@ pub(super) fn skip_repeated_handovers(
     let remedy = match (settings.can_mark_pods(), input.is_karpenter_outdated) {
         (false, _) => "enable evictionHold.detach.enabled".to_owned(),
         (true, Some(true)) => format!("upgrade Karpenter to 1.{MIN_KARPENTER_MINOR}"),
-        // The leases work, so Karpenter has its own reason to move the pod again.
+        // The leases are assumed to work, so another move is not treated as part of a cycle.
         (true, Some(false)) => return ControlFlow::Continue(()),
         (true, None) => {
             plan.needs_karpenter_version = true;

@@ -46,8 +46,9 @@ pub(super) fn active_other_end(pod: &PodView, now: Timestamp) -> Option<Timestam
     pod.do_not_disrupt?.other_end().filter(|end| now < *end)
 }
 
-/// Sets or renews the leases of held pods that have a replacement and that Karpenter waits to evict. Removes other
-/// leases, except a running lease of a released pod. Skips inactive pods, and those that `belay drain` detached.
+/// Sets or renews the leases of ready, held pods that have a replacement and that Karpenter waits to evict, if Belay
+/// can mark pods. Removes other leases, except a running lease of a released pod. Skips inactive pods, and those that
+/// `belay drain` detached.
 pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let can_mark = input
         .protection

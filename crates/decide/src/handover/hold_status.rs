@@ -163,8 +163,9 @@ pub(super) fn release(
     ]
 }
 
-/// Completes a released hold whose pod was not evicted, once its drain is over. With `trigger: OnDoom`, the hold
-/// remains released until the node's removal has been canceled, which prevents another proactive handover.
+/// Completes a released hold whose pod was not evicted, once its drain is over. If the node's removal triggers
+/// proactive handovers (`trigger: OnDoom`), the hold remains released until that removal has been canceled, which
+/// prevents another one.
 pub(super) fn complete_if_not_evicted(
     input: &Input<'_>,
     hold: &HoldView,

@@ -112,7 +112,7 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         return Some(unmark(victim));
     };
 
-    // A ReplicaSet without replicas deletes a returned pod, as the user's rollout or scale-down would have.
+    // If its ReplicaSet was scaled to zero or deleted, returning the pod gets it deleted like that set's other pods.
     let is_unwanted = victim.is_detached() && desired_pods(workload, victim) == 0;
     let marked_until = marked_until(hold, released_at);
     if input.now >= marked_until || is_unwanted || !victim.is_active() {

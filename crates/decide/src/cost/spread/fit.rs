@@ -210,7 +210,7 @@ fn candidates(problem: &Problem, tiers: &[Option<u32>], pod: usize, highest: u32
             continue;
         }
 
-        // Two pods can share a tier only if their encoded ranks order them correctly.
+        // Pods with different node positions can share a tier only if their encoded ranks order them correctly.
         if other_position < position {
             let can_share = problem.tie_breakers[other] < tie_breaker;
             high = high.min(if can_share {
