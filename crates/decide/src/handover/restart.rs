@@ -68,8 +68,8 @@ pub(super) fn reconcile(
     }
 }
 
-/// Releases an open hold if its workload, its pod or its protection is gone, the workload is scaled to zero, or the
-/// method is disabled. Otherwise ends or advances its handover.
+/// Ends an open hold if its workload or its protection is gone, its pod is terminating or gone, the workload is scaled
+/// to zero, or the method is disabled. Otherwise ends or advances its handover.
 fn reconcile_open(
     input: &Input<'_>,
     hold: &HoldView,
@@ -181,7 +181,7 @@ impl RestartHandover<'_> {
         let can_restart =
             self.situation == Situation::Steady && self.unsupported.is_none() && !template_changed;
         if needs_restart && can_restart && !is_stale {
-            // With Recreate, the restart stops the pod without an eviction, so no budget could deny it.
+            // With Recreate, the restart stops the pod first and without an eviction, so Belay must check the budgets.
             let budget_allows = self
                 .input
                 .outlook
@@ -243,7 +243,8 @@ fn was_reverted(
             .is_some_and(|from| deployment.revision > Some(from))
 }
 
-/// Ends a hold whose pod is terminating or gone. The outcome is `HandedOver` only if a rollout could have removed it.
+/// Ends a hold whose pod is terminating or gone. The outcome is `HandedOver` only if a pod of another revision is
+/// available, or a rollout with strategy Recreate could have removed the pod.
 fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
     let deployment = workload.deployment;
     let now = input.now;
@@ -352,7 +353,7 @@ fn restart(
 }
 
 /// Releases a hold whose deadline has passed. If the policy specifies `RollBack` and the restart can be rolled back,
-/// restores the pod template instead, and leaves the release to the next reconcile.
+/// restores the pod template instead, and leaves the release to a later reconcile.
 fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &str) -> Vec<Action> {
     let why = hold.status.ending_message(why);
 
@@ -361,7 +362,7 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
         .is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
     if rolls_back && input.refused.is_none() {
         // Update the hold first, so that its resourceVersion precondition prevents a rollback for a hold that has
-        // already ended. The next reconcile sees the record or the API error, and releases the hold.
+        // already ended. A later reconcile releases the hold once it sees the rollback's record or its rejection.
         let status = HoldStatus {
             phase: Phase::Active,
             reason: "RollingBack".to_owned(),
@@ -385,9 +386,9 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
     release(hold, Outcome::Expired, why, input.now)
 }
 
-/// Completes a released hold once its pod is gone and the workload has had time to recover, or once its pod has
-/// outlived the drain. Deletes a completed hold after the history TTL, unless it is still needed to prevent another
-/// proactive restart ([`proactive::landed_on_victim_node`]).
+/// Completes a released hold once its pod is gone and the workload has had time to recover, or as
+/// [`complete_if_not_evicted`] decides if the pod still exists. Deletes a completed hold after the history TTL, unless
+/// it is still needed to prevent another proactive restart ([`proactive::landed_on_victim_node`]).
 fn reconcile_released(
     input: &Input<'_>,
     hold: &HoldView,

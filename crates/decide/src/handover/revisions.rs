@@ -37,7 +37,7 @@ pub(super) fn roll_back(
         .record_of(&hold.spec.victim_uid)
         .filter(|record| !record.rolled_back)?;
 
-    // A revision newer than the restart's is a user's rollout, which must never be reverted.
+    // A revision newer than the restart's is a user's rollout or a later restart, which this hold must not revert.
     let restart_revision = record
         .revision
         .or(hold.status.from_revision)

@@ -119,7 +119,8 @@ fn last_requested_at(hold: &HoldView) -> Timestamp {
         .map_or(requested_at, |released_at| requested_at.max(released_at))
 }
 
-/// Releases, completes or deletes the holds that need no further surge pod, and returns the held pods that remain.
+/// Releases, completes or deletes holds, and returns the pods that the surge must still track. Deciding whether the
+/// surge has added enough available pods for a running pod's release is left to [`super::step`].
 pub(super) fn classify<'a>(
     input: &Input<'a>,
     workload: &'a Workload<'a>,
