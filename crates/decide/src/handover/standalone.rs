@@ -73,7 +73,7 @@ pub fn check_spec(deployment: &DeploymentView) -> Result<(), Skip> {
     Ok(())
 }
 
-/// Returns a new hold. It has no deadline, because the caller limits the whole drain.
+/// Returns a new hold. It has no deadline, because `belay drain` applies its own `--timeout`.
 pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldView {
     let spec = HoldSpec {
         victim_name: pod.name.to_string(),

@@ -220,7 +220,7 @@ pub(super) fn reconcile(
             }
             WaitDecision::Release(message) => {
                 waiting.release(message, plan);
-                // The budgets were read for one eviction, so the next hold needs another reconcile.
+                // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
                 outlook = None;
             }
         }

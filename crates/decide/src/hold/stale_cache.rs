@@ -102,8 +102,8 @@ pub fn assume_ready(
     })
 }
 
-/// Returns a hold if the live pod needs protection that the cache does not show yet, for at most [`STALE_CACHE_GRACE`].
-/// `first` is the time of the first request that this replica received while its cache was stale.
+/// Returns a hold if the live pod may need protection that the cache does not show yet. The hold lasts for at most
+/// [`STALE_CACHE_GRACE`] after `first`, which is when this replica first held the pod for that reason, or else `now`.
 pub fn hold(
     request: &Request<'_>,
     rules: &Rules,

@@ -340,7 +340,8 @@ pub fn withdrawn(
     for hold in holds {
         let is_responder_hold =
             hold.spec.trigger == HoldTrigger::EvictionRequest && is_open_handover(hold);
-        // Before a handover starts, only the webhook sets this time. It therefore shows a request by another client.
+        // The responder does not set this time on its own hold before the handover starts. If it is set by then, the
+        // webhook has recorded a request by another client.
         let has_other_client = hold.status.last_requested_at.is_some();
         if is_responder_hold && !has_other_client && !is_still_requested(hold) && !begun(hold) {
             let deletion = Action::DeleteHold {

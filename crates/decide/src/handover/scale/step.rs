@@ -365,8 +365,9 @@ impl ScaleReconciler<'_> {
         !self.victims.released_uids.is_empty() && record.is_raised()
     }
 
-    /// Releases the next pod that has enough other pods available. If there is none, removes pods that were released.
-    /// Scales down only if `are_marks_synced`, because the deletion costs decide which pod is removed.
+    /// Releases the next pod that has enough other pods available, unless it must wait for its mark or for a scale-down
+    /// that can remove it. If there is none, tries to remove pods that were released. Scales down only if
+    /// `are_marks_synced`, because the deletion costs decide which pod is removed.
     fn release_or_scale_down(
         &self,
         record: &SurgeRecord,
@@ -616,7 +617,7 @@ impl ScaleReconciler<'_> {
     }
 
     /// Handles another client's change of the scaled field. If a hold still needs the surge, adds the surge to the new
-    /// value. A second change releases the holds.
+    /// value, as far as the autoscaler's maximum allows. If that value is changed too, releases the holds.
     fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
