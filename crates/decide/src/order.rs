@@ -170,8 +170,8 @@ impl NodeProgress {
         }
     }
 
-    /// Decides the eviction of a pod without a handover. The eviction of a ready pod is recorded in `counts` and
-    /// `self`, so that it affects the pods after it.
+    /// Decides the eviction of a pod without a handover. The eviction of a ready pod is recorded, so that it affects
+    /// the pods after it.
     fn plain_step(&mut self, pod: &Pod, counts: &mut WorkloadCounts<'_>) -> Step {
         let is_harmless = match pod.readiness {
             Readiness::Ready => {

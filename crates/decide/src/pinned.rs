@@ -97,8 +97,8 @@ impl AwaitedNeighbor {
 }
 
 /// Returns the pod if it is ready, and would stop now: no hold applies, or its new hold would restart a `Recreate`
-/// Deployment. The exceptions include an ignored client, an excluded namespace, a workload that is scaled to zero, a
-/// released handover, and a pod that was released while still busy.
+/// Deployment. The exceptions include an ignored client, an excluded namespace, a protected workload that is scaled to
+/// zero, a released handover, and a pod that was released while still busy.
 pub fn candidate(
     request: &Request<'_>,
     rules: &Rules,

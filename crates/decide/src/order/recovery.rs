@@ -168,7 +168,8 @@ impl RecoveryWatch {
         })
     }
 
-    /// Records an observation. The workload is stalled if it has made no progress for `patience`.
+    /// Records an observation. The workload is stalled if, for longer than `patience`, its number of ready pods has not
+    /// changed and no pod has made progress.
     pub fn observe(
         &mut self,
         seen: &WorkloadObservation<'_>,

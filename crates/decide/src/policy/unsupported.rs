@@ -82,7 +82,7 @@ impl Unsupported {
         }
     }
 
-    /// Describes the problem and how to fix it.
+    /// Describes the problem and, if it needs one, the fix.
     pub fn advice(self) -> String {
         match self {
             Self::Paused => "the Deployment is paused and cannot roll out a replacement pod; \

@@ -49,8 +49,8 @@ fn evaluate(pod: &PodFacts<'_>, hint: Option<SafeToEvict>, now: Timestamp) -> Dr
     drainability(&facts(pod, hint), &Settings::default(), now)
 }
 
-/// Describes the result. Adds a note if Cluster Autoscaler may ignore the value of `safe-to-evict`, or if the pod would
-/// also block scale-down without it.
+/// Describes the result. Unless it is decided before `safe-to-evict` is read, adds a note if Cluster Autoscaler may
+/// ignore the annotation's value, or if the pod blocks scale-down both with and without it.
 fn describe_with_hint(
     pod: &PodFacts<'_>,
     evictor: &Evictor,

@@ -44,7 +44,7 @@ pub(super) fn draft(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Dr
             Draft::new(Verdict::Ignored, pod.ignored_reason().unwrap_or_default())
         }
         Treatment::RemovedWithNode(_) => Draft::new(Verdict::Goes, TOLERATES),
-        // If Karpenter's own check fails, no eviction is requested, so no handover starts.
+        // If Karpenter's own budget check blocks consolidation, it requests no eviction that could start a handover.
         Treatment::Evicted => match budgets::denial(pod, evictor.rules.budget_check) {
             Some(why) => Draft::new(
                 Verdict::Stays,
