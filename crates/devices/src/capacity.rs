@@ -48,7 +48,8 @@ fn round_up(
         .find(|valid| *valid >= wanted)
 }
 
-/// Rounds an amount up to the range's minimum plus a multiple of its step. Returns `None` on overflow.
+/// Rounds an amount up to the range's minimum plus a multiple of its step. Without a positive step, only enforces the
+/// minimum. Returns `None` on overflow.
 fn next_step(
     range: &CapacityRequestPolicyRange,
     wanted: Quantity,

@@ -126,8 +126,8 @@ impl AllocationQuery<'_> {
         clauses.join("; ")
     }
 
-    /// Describes how many devices are free and how many the request needs. Notes list the main reasons why devices are
-    /// unavailable, other than an existing allocation.
+    /// Describes how many matching devices are free and how many the request needs, or why the search sees no match.
+    /// Notes after the counts list the main reasons why devices are unavailable, other than an existing allocation.
     fn describe_shortage(&self, alternative: &Alternative, is_only_request: bool) -> String {
         let matching: Vec<_> = self
             .inventory

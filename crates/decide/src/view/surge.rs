@@ -50,8 +50,8 @@ impl RaisedField {
         )
     }
 
-    /// Parses the label of the workload with this UID and revision. The result is a surge of the workload's own
-    /// replicas that lists no held pods yet. Returns `None` if the label is missing, invalid or for the other field.
+    /// Parses the label of the workload with this UID and revision. The result has `base` as its original value, and
+    /// lists no pods. Returns `None` if the label is missing, invalid or for the other field.
     pub fn parse_label(
         self,
         label: Option<&str>,

@@ -172,7 +172,7 @@ impl<'a> Evaluation<'a> {
         (function.apply)(function.name, values, &mut self.budget)
     }
 
-    /// Converts a lazy reference to device fields into a regular map.
+    /// Converts a lazy `Domains` or `Domain` into a regular map. Leaves other values unchanged, including `Device`.
     fn materialize(&mut self, value: &mut Value) -> Result<(), Failure> {
         let device = self.device;
         let keys: BTreeSet<_> = match &*value {

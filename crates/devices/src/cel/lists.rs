@@ -39,7 +39,7 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("includes", [List(items), needle]) => {
             Bool(needle.position(items.iter(), budget)?.is_some())
         }
-        // Lets a selector match whether a driver publishes a single value or a list.
+        // Lets one selector work for both a single value and a list, whichever the driver publishes.
         ("includes", [only, wanted]) => Bool(only.equals(wanted, budget)?),
         ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => {
             texts::index_of(name, text, part, rest)?
