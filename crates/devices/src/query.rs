@@ -106,7 +106,8 @@ impl AllocationQuery<'_> {
         Ok(())
     }
 
-    /// Checks that a claim's `All` requests can be evaluated on the node, and that the claim meets the device limit.
+    /// Checks that a claim's `All` requests can be evaluated on the node, and that the claim meets the device limit if
+    /// each request uses its smallest alternative.
     fn check_claim_with_all(
         &self,
         claim_index: usize,

@@ -106,7 +106,7 @@ impl<'a> Search<'a> {
         let mut candidates = Vec::with_capacity(16);
         'claims: for (claim_index, spec) in query.claims.iter().enumerate() {
             let claim = query.catalog.get(*spec);
-            // One request more than the device limit is enough to reach that limit.
+            // Each request needs a device, so a search cannot get past `MAX_DEVICES + 1` requests.
             let max_requests = MAX_DEVICES + 1 - demands.len();
             for (request_index, request) in claim.requests.iter().enumerate().take(max_requests) {
                 let first_choice = choices.len();

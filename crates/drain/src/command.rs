@@ -122,7 +122,7 @@ fn check_syntax(text: &str) -> io::Result<()> {
 }
 
 /// Fails if the command's first word is a plain path that is not executable, or a plain name that the shell cannot
-/// find. The name is not checked in a list of commands.
+/// find. The name is not checked if the text might be a list of commands, for example because it contains `&`.
 #[cfg(unix)]
 fn check_program(text: &str) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt as _;

@@ -70,7 +70,7 @@ impl Closing {
         }
     }
 
-    /// Passes through all stages that are complete. Returns the outcome after the last one.
+    /// Runs the stages until one must wait, and gives up any that fails or expires. Returns the outcome after the last.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context<'_>,
@@ -316,7 +316,8 @@ fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
     let awaited = &cx.replacements.awaited;
     let down = unaccepted_outages(cx);
 
-    // No further node depends on the last node's replacements, so a short wait only completes the summary.
+    // No further node depends on the last node's replacements, so only an unaccepted outage justifies a long wait
+    // for them. The short wait completes the summary.
     let is_from_last_node = |one: &AwaitedWorkload| {
         one.finished
             .as_ref()

@@ -61,8 +61,8 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Sends the patches that are due. [`CONCURRENT_PATCHES`] only delays those of nodes that are not in progress. An
-    /// outdated Node is read first.
+    /// Sends the patches that are due. [`CONCURRENT_PATCHES`] only delays those of nodes that are not in progress. A
+    /// Node is read first if it has not been read since [`Marks::read_since`].
     pub(in crate::machine) fn write_marks(&mut self) {
         for (name, marks) in &mut self.marks {
             if let Some(node) = self.nodes.get(name) {
