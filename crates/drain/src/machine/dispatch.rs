@@ -206,7 +206,8 @@ impl Dispatcher {
             return Err(Pause::IDLE);
         };
 
-        // `--until` checks only the first node, and a node that is cordoned for its maintenance must not wait behind others.
+        // `--until` runs only for `first`, so no other node may start instead. A node that is cordoned for its
+        // maintenance must not wait behind others.
         let is_cordoned_for_maintenance = cx.has_exec() && first.is_cordoned;
         let can_reorder = cx.proposal.can_reorder
             && cx.proposal.parallel > 1

@@ -105,8 +105,8 @@ impl Emptying {
         }
     }
 
-    /// Takes the steps that are due, and pauses until the node is empty. Returns [`Emptied::Delayed`] if a late pod
-    /// cannot leave now.
+    /// Takes the steps that are due, and pauses until the node is empty. Returns [`Emptied::Delayed`] if the forecast
+    /// for a late pod delays the node.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, record: &mut Record) -> Flow<Emptied> {
         self.await_writes(cx)?;
         self.evictions.check_denials(cx)?;

@@ -195,7 +195,7 @@ impl Handover {
                     (is_shown && age > SignedDuration::ZERO) || age >= WATCH_DELAY
                 }
                 Err(failure) if failure.is_transient => {
-                    // A recorded error ends the handover if it lasts. Other transient errors, such as a failed
+                    // A recorded error can end the handover if it lasts. Other transient errors, such as a failed
                     // authorization while the API server restarts, are no reason to give up.
                     if failure.kind == ErrorKind::Unavailable {
                         self.refused = Some(failure.first_line().to_owned());

@@ -90,8 +90,8 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     Ok(defects)
 }
 
-/// Returns the control plane nodes that are deleted or being removed. Returns none if as many control plane nodes are
-/// Ready as before the run, or if `--accept` specifies etcd.
+/// Returns the nodes in `cx.series.control_plane` that are deleted or being removed. Returns none if at least as many
+/// control plane nodes are Ready as that set has, or if `--accept` specifies etcd.
 fn missing_control_plane(cx: &Context<'_>) -> Vec<NodeDefect> {
     let etcd = WorkloadId::cluster_scoped("ControlPlane", "etcd");
     let needed = cx.series.control_plane.len();

@@ -59,8 +59,8 @@ impl Emptying {
         Ok(arrivals)
     }
 
-    /// Replaces the plan with one that includes the late pods. If they cannot leave now, keeps the plan and returns the
-    /// reason.
+    /// Repeats the forecast for the late pods, and replaces the plan. If the verdict is a delay, keeps the plan and
+    /// returns the reason.
     pub(super) fn forecast_again(
         &mut self,
         cx: &mut Context<'_>,

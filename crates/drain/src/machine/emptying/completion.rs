@@ -69,7 +69,8 @@ fn volume_name(attachment: &VolumeAttachment) -> &str {
     &attachment.spec.source.persistent_volume_name
 }
 
-/// Waits until the volumes of the evicted pods are detached, and warns about other unused attachments.
+/// Waits until the volumes of the evicted pods are detached, except those that a pod on the node still uses. Warns
+/// about other unused attachments.
 fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Timestamp) -> Flow {
     let freshness = Freshness::Polled(since, POLL_INTERVAL);
     let Reply::Attachments(all) = &*cx.read(Request::ListAttachments, freshness)? else {
