@@ -79,7 +79,7 @@ impl Deregistration {
     }
 }
 
-/// Decides whether the node gets the label now, later or never, and requests the label if it is due.
+/// Decides whether the node gets the label, and requests the label if so. Can postpone the decision.
 fn decide(
     cx: &mut Context<'_>,
     name: &str,

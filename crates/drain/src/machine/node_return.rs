@@ -126,7 +126,8 @@ impl NodeReturn {
         Ok(())
     }
 
-    /// Waits until current statuses show that each resident is ready or has a waiver, or until the node is deleted.
+    /// Waits until current statuses show that each resident is ready or has a waiver, or until the node is deleted. A
+    /// resident that is not an agent can also have left the node.
     pub(super) fn await_residents(
         &mut self,
         cx: &mut Context<'_>,

@@ -245,8 +245,8 @@ impl NodeRun {
         self.withdraw(cx)
     }
 
-    /// Keeps the node in the queue, unless it was deleted before its maintenance, its cordon keeps an evicted pod down
-    /// while it must wait, or an earlier attempt has left something to finish or undo.
+    /// Keeps the node in the queue, unless it was deleted before its maintenance, or its cordon keeps an evicted pod
+    /// down while it must wait. Can also resume its return after an earlier attempt, or undo a crashed attempt's drain.
     fn stay_queued(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let may_be_maintained =
             self.record.step >= Step::Maintained || self.execution == Execution::Current;

@@ -191,8 +191,9 @@ impl Recheck {
         Err(Pause::waiting(problem))
     }
 
-    /// Decides by the findings and the node's reachability whether the plan's first node starts. That node can have
-    /// overtaken `self.node`. Refuses the run if an obstacle's handover was rejected and nothing has been written yet.
+    /// Decides by the findings and the node's reachability whether anything but Jobs delays the plan's first node. That
+    /// node can have overtaken `self.node`. Refuses the run if an obstacle's handover was rejected and nothing has been
+    /// written yet.
     fn judge(&self, cx: &Context<'_>, plan: DrainPlan) -> Flow<Verdict> {
         let node = plan.nodes.first().unwrap_or(&self.node).clone();
         let GroupedFindings {

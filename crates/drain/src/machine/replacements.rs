@@ -83,7 +83,7 @@ impl Replacements {
         self.workloads.contains_key(workload)
     }
 
-    /// Updates [`Self::awaited`], and forgets a recovered workload once the nodes that lost its pods are finished.
+    /// Updates [`Self::awaited`], and forgets a recovered workload once no node that lost its pods is in progress.
     /// `now` is the API server's time.
     pub(super) fn update(&mut self, cache: &Cache, returns_nodes: bool, now: Timestamp) {
         self.awaited.clear();
@@ -121,7 +121,7 @@ impl Replacements {
             };
 
             match moved.watch.shortage(&seen, patience, now) {
-                // It has recovered, and all nodes that lost its pods are finished.
+                // It has recovered, and each node that lost its pods is finished or withdrawn.
                 None if finished.is_some() => continue,
                 None => {}
                 Some(shortage)

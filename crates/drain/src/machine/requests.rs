@@ -246,8 +246,9 @@ impl Requests {
         exchange.latest.as_ref()
     }
 
-    /// Returns a result that is fresh enough. If there is none, sends the request and returns [`Pause::Pending`].
-    /// Repeats a request that has failed or is polled, and returns the previous result meanwhile.
+    /// Returns a result that is fresh enough. If there is none, returns [`Pause::Pending`], and sends the request
+    /// unless its subject has one in flight. Repeats a request that has failed or is polled, and returns the previous
+    /// result meanwhile.
     pub(super) fn fetch(
         &mut self,
         request: Request,

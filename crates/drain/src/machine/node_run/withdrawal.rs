@@ -88,8 +88,8 @@ impl NodeRun {
         Ok(self.withdraw(cx))
     }
 
-    /// Queues a draining node again if only Jobs delay it and another node can overtake it. Returns whether it did,
-    /// which happens at most once. The node has no detached pod to return, and keeps its cordon.
+    /// Queues a draining node again if only Jobs delay it, it can be overtaken, and it strands no pod. Returns whether
+    /// it did, which happens at most once. The node has no detached pod to return, and keeps its cordon.
     pub(in crate::machine) fn yield_for_jobs(&mut self, cx: &mut Context<'_>) -> bool {
         let can_yield = matches!(self.phase, Phase::Draining | Phase::Drained)
             && !self.withdrawal.has_yielded

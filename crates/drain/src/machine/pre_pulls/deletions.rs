@@ -82,7 +82,7 @@ impl Deletions {
             return;
         }
 
-        // The claims on the nodes show which runs are active.
+        // The claims on the nodes show which runs can still be active.
         let freshness = Freshness::Since(foreign.seen_at);
         if cx.read(Request::ListNodes, freshness).is_err() {
             return;
