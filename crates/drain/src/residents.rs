@@ -74,7 +74,7 @@ impl Residents {
     }
 
     /// Returns the residents that are not among the node's ready `pods`. Only a status that `is_current` counts. A
-    /// workload that is not an agent is omitted if it has no pod there, because it can have moved.
+    /// workload that is not an agent is omitted if it has no active pod there, because it can have moved.
     pub(crate) fn missing<'a>(
         &self,
         pods: impl Iterator<Item = &'a Pod>,

@@ -46,8 +46,8 @@ impl Signals {
     }
 }
 
-/// Drains the nodes until all are finished, or a failure or a signal stops the run. Then it tries to return the pods
-/// that are still detached to their ReplicaSets, and reports the summary.
+/// Drains the nodes until none remains, or a failure or a signal stops the run. Before it reports the summary, it tries
+/// to return the pods that it has left detached to their ReplicaSets.
 pub async fn run(
     client: &Client,
     proposal: &Proposal,

@@ -288,7 +288,8 @@ impl Forecast {
         let earlier = Baseline::from(before);
         let now = Baseline::from(self);
 
-        // A pod that is blocked or has no node is never evicted, so the effects of its eviction disappear.
+        // A pod that is blocked or has no node is never evicted, so the effects of its eviction disappear. A forecast
+        // also omits a shortage that a worse one implies.
         let mut hiding: HashSet<(&str, Severity)> = HashSet::new();
         for finding in &self.findings {
             if finding.severity <= Severity::Downtime && !earlier.covers(finding) {

@@ -32,8 +32,8 @@ fn check_commands(commands: [(&str, Option<&str>); 2], mode: Mode) -> anyhow::Re
 }
 
 impl Proposal {
-    /// Reads the cluster and forecasts the drains. If only findings that starting pods can explain prevent the run, it
-    /// forecasts again, for at most `--timeout`. A dry run does not wait.
+    /// Reads the cluster and forecasts the drains. While starting pods can explain an unaccepted finding, and no other
+    /// finding prevents the run, it forecasts again until `--timeout` expires. A dry run does not wait.
     pub async fn new(
         client: &Client,
         options: &Options,

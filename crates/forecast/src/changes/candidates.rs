@@ -33,7 +33,7 @@ pub(super) struct Candidates<'a> {
 }
 
 impl Candidates<'_> {
-    /// Returns the fixes for the workload's finding with this reason.
+    /// Returns the fixes for the workload's finding with this reason, in the order in which they are tried.
     pub(super) fn for_reason(&self, reason: FindingReason, query: &Query) -> Vec<Fix> {
         let facts = self.facts();
         let is_shortage = SHORTAGES.contains(&reason) && !facts.has_manager(ManagerKind::Platform);
@@ -162,7 +162,7 @@ impl Candidates<'_> {
         let selected = self.overlaps.selected(budget);
 
         // There is no fix for a budget that protects running work, is part of an operator's protocol, has no valid
-        // status, or selects only some of the workload's pods.
+        // status, or selects only some of the workload's healthy pods.
         if selected.has_task
             || inventory.budget(budget).object.operator().is_some()
             || inventory.counts(budget).is_none()
