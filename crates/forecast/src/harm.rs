@@ -16,7 +16,7 @@ use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Role, Severity};
 const SHORT_RESTART_SECONDS: u64 = 60;
 
 impl Impact {
-    /// `downtime` is `None` if the workload never has enough ready pods again.
+    /// `downtime` is the finding's longest shortage in seconds: 0 if it has none, and `None` if one does not end.
     pub(crate) fn of_workload(
         workload: &Workload,
         reason: FindingReason,

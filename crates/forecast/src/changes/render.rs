@@ -115,8 +115,8 @@ impl Change {
         }
     }
 
-    /// Returns the comments that precede the YAML of a fix. A command also becomes a comment, because a part of a fix
-    /// is not safe to run alone.
+    /// Returns this change's comments, which precede the YAML of a fix. Any command in them is commented out, because a
+    /// part of a fix is not safe to run alone.
     fn note(&self, inventory: &Inventory<'_>) -> Option<String> {
         match self {
             Self::AddReplica { .. } => Some(CHECK_SECOND_REPLICA.to_owned()),

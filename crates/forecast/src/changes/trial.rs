@@ -80,7 +80,7 @@ impl Trial<'_> {
         Ok(outcome)
     }
 
-    /// Returns the model after the rollouts of the changes, or `None` if no change creates pods. A pod that cannot
+    /// Returns the model after the rollouts of the changes, or `None` if no change can create pods. A pod that cannot
     /// start fails the fix of its workload, whatever the severity of the finding is.
     fn create_pods(
         &self,
@@ -99,7 +99,7 @@ impl Trial<'_> {
         let mut new_pods = self.recreate_with_spread(changes, &mut builder);
         new_pods.extend(self.add_replicas(changes, &mut builder, facts));
 
-        // The new pods are Pending in this model, and are bound in the final one.
+        // The new pods are Pending in this model. Those that can start are bound in the final one.
         let pending = self.simulation.model(builder.clone())?;
         let mut state = DrainState::new(&pending, false);
         let mut admission = Admission::new(&pending);
@@ -130,7 +130,7 @@ impl Trial<'_> {
             .filter(|pod| !pod.is_terminating)
     }
 
-    /// Replaces the pods of each workload that gets a spread constraint with Pending pods.
+    /// Replaces the non-terminating pods of each workload that gets a spread constraint with Pending pods.
     fn recreate_with_spread(
         &self,
         changes: &BTreeSet<Change>,
@@ -161,7 +161,8 @@ impl Trial<'_> {
         new_pods
     }
 
-    /// Adds a Pending pod to `builder` and `facts` for each workload that gets a second replica and lacks it so far.
+    /// Copies a non-terminating pod of each workload that gets a second replica and lacks it so far. The copy is added
+    /// to `facts`, and to `builder` without a node.
     fn add_replicas(
         &self,
         changes: &BTreeSet<Change>,

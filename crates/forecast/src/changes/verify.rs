@@ -327,7 +327,7 @@ impl<'a> FixSearch<'a> {
     }
 
     /// Returns the worst side effect of the batch: a fix that had passed no longer works, or a workload without a fix
-    /// gets a new or more severe finding.
+    /// in this simulation gets a new or more severe finding.
     fn side_effect(&self, batch: &[Attempt]) -> Option<SideEffect> {
         let workload = |attempt: &Attempt| &*self.findings[attempt.finding].workload;
 

@@ -195,7 +195,7 @@ impl FindingDraft<'_> {
         if self.is_transient() {
             return Course::Transient;
         }
-        // The lost quorum is not listed if this finding implies it, so this finding must not look like a mere restart.
+        // A worse shortage can replace the finding of a lost quorum, and must then not look like a mere restart.
         if self.other(FindingReason::QuorumLost).is_some() {
             return Course::Other;
         }
