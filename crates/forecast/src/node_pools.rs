@@ -67,8 +67,8 @@ fn block_members(
     names
 }
 
-/// Blocks the targets in each NodePool whose budgets do not open by waiting, and adds its finding. Returns warnings
-/// about the NodePools whose budgets open later, or that are not in the input.
+/// Adds a finding for each NodePool whose budgets do not open by waiting, and blocks its targets that are not already
+/// being removed. Returns warnings about the NodePools whose budgets open later, or that are not in the input.
 fn apply_budgets(
     model: &DrainModel,
     nodes: &mut [NodeForecast],

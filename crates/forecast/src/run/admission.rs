@@ -149,7 +149,8 @@ impl<'a> Run<'a> {
         Some(group.latest.clone())
     }
 
-    /// Reports the replacements that are still rejected after the last event. Returns whether there is one.
+    /// Reports the replacements that are still rejected after the last event, if a drain or outage removed their pods.
+    /// Returns whether it reported one.
     pub(super) fn report_rejected(&mut self) -> bool {
         let reason = FindingReason::ReplacementRejected;
         let groups = std::mem::take(&mut self.replacements.rejected)

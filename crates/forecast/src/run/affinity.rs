@@ -13,7 +13,7 @@ use crate::{fixes, messages};
 
 impl Run<'_> {
     /// Reports a replacement that has just found a node, if all pods that satisfy one of its required affinity terms
-    /// could have moved away from its volumes first.
+    /// could have moved away from its volumes first. Skips the replacement of a pod that is only assumed to be deleted.
     pub(super) fn check_affinity(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let Some(removal) = self.replica(pod).removal else {

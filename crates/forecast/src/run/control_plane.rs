@@ -147,8 +147,8 @@ impl Run<'_> {
         self.report_control_plane(&in_progress, false);
     }
 
-    /// Reports the loss that the absence of these nodes causes, and returns whether there is one. If both components
-    /// are lost, it reports only etcd.
+    /// Reports the loss that the absence of these nodes causes, and returns whether it did. Unless `is_outage`, it
+    /// skips a component without a spare member. If both components qualify, it reports only etcd.
     pub(super) fn report_control_plane(&mut self, nodes: &[NodeIndex], is_outage: bool) -> bool {
         let plane = &self.inventory.control_plane;
         let absent: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();

@@ -83,7 +83,8 @@ impl Run<'_> {
         }
     }
 
-    /// Reports downtime if the removal left the workload without a ready pod, or could have.
+    /// Reports downtime if the removal left the workload without a ready pod, or could have. Skips a workload that does
+    /// not need a ready pod at all times.
     fn check_last_pod(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let workload = inventory.pod(pod).workload;

@@ -262,7 +262,8 @@ impl Run<'_> {
         }
     }
 
-    /// Cordons the nodes, and then requests the eviction of their evictable pods. `belay drain` follows its own order.
+    /// Cordons the nodes, and starts their drains. `belay drain` requests its evictions later, in
+    /// [`Self::advance_standalone`].
     pub(super) fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
         for node in nodes {
             self.state.cordon(*node);
@@ -283,7 +284,7 @@ impl Run<'_> {
             self.drains.active.insert(*node, drain);
         }
 
-        // All requests are sent before any of them can stop a webhook's backend.
+        // Check the webhooks first, as if all requests were sent before any of them can stop a webhook's backend.
         for (pod, node) in &evicted {
             self.check_eviction_webhooks(*pod, *node);
         }
