@@ -9,7 +9,7 @@ use super::Run;
 use super::health::Stage;
 
 impl Run<'_> {
-    /// Records each draining node with a held pod for which Karpenter provisions capacity that no existing node has.
+    /// Records a held pod's node if the replacement is placed, and Karpenter would launch a node for the held pod.
     pub(super) fn count_extra_nodes(&mut self) {
         let is_karpenter = self
             .drains

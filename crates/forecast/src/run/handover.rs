@@ -86,8 +86,8 @@ impl Run<'_> {
         }
     }
 
-    /// Tries to create and place the replacement of one held pod. If that replacement can become available, it
-    /// schedules the end of the handover.
+    /// Tries to create and place the replacement of one held pod. Schedules the end of the handover if that replacement
+    /// can complete it.
     fn place_surge_pod(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let handover = inventory.pod(pod).handover;

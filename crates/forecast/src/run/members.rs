@@ -50,7 +50,8 @@ impl Run<'_> {
         (end > self.now).then_some(end)
     }
 
-    /// Returns `None` if no rule holds the pod for other members, or if it awaits none.
+    /// Returns the pod's wait for the other members, which can already be over. `None` if no rule holds the pod for
+    /// them, or if every wait ended before the forecast.
     fn member_wait(&self, pod: PodIndex) -> Option<MemberWait> {
         let replica = self.replica(pod);
         if !replica.is_ready {

@@ -186,7 +186,8 @@ impl Run<'_> {
         }
     }
 
-    /// Cancels the handovers whose replacements cannot start alongside their pods, and queues those pods for eviction.
+    /// Cancels the command's own handovers whose replacements cannot be placed on another node, and queues those pods
+    /// for eviction.
     fn omit_failed_handovers(&mut self, node: NodeIndex) {
         let detached: Vec<(PodIndex, Departure)> = self
             .departures(node)
