@@ -123,8 +123,8 @@ impl Run<'_> {
         });
     }
 
-    /// Reports a pod that never terminates. Returns the second in which the client stops waiting for the pod, or
-    /// `grace_ends` if the client would wait indefinitely.
+    /// Reports a pod that never terminates, if its node is draining. Returns the second in which the simulated drain
+    /// stops waiting for the pod, or `grace_ends` if there is no such limit.
     fn give_up_on(&mut self, pod: PodIndex, node: NodeIndex, grace_ends: u64) -> u64 {
         let facts = self.inventory.pod(pod);
         let Some(drain) = self.drains.active.get_mut(&node) else {

@@ -220,7 +220,7 @@ impl Dump {
     }
 
     /// Reads a namespace's objects. The index always has the pods. If `with_handover_objects` is set, it also has the
-    /// other objects that handover decisions read, except EvictionHolds.
+    /// PersistentVolumeClaims, the nodes, and the objects of [`Self::load_related`].
     fn namespace(
         &self,
         name: &str,

@@ -10,7 +10,8 @@ use crate::run::eviction::Denial;
 use crate::run::health::{DeparturePhase, Stage};
 
 impl Run<'_> {
-    /// Returns the step of each pod that is still on the node. A denied pod gives up its turn, unless it is `retried` now.
+    /// Returns the step of each pod that the node's drain removes and that is not gone yet. A denied pod gives up its
+    /// turn, unless it is `retried` now.
     pub(super) fn next_steps(
         &self,
         node: NodeIndex,

@@ -177,8 +177,8 @@ impl Run<'_> {
         }
     }
 
-    /// Runs the command's loop until the last node is finished. Each round ends the phases that are over, and starts at
-    /// most one node. Time passes only in a round that does neither.
+    /// Runs the command's loop until the last node is finished. Each round ends the drains, maintenances and recoveries
+    /// that are over, and starts at most one node. Time passes only in a round that does neither.
     fn drain_in_order(
         &mut self,
         client: &ClientSettings,
@@ -231,7 +231,7 @@ impl Run<'_> {
             );
             let next = nodes::next_node(&mut view, window, queue.len(), order.can_reorder).ok();
             if window.is_open() {
-                // After a forecast that starts no node, the command pauses for as long again.
+                // After a forecast that starts no node, the command is assumed to pause for as long again.
                 let pause = if next.is_none() { forecast_seconds } else { 0 };
                 next_forecast = self.now + forecast_seconds + pause;
             }

@@ -128,7 +128,7 @@ impl Run<'_> {
         }
     }
 
-    /// Returns why the replacement of a held pod cannot start, after an attempt to place it.
+    /// Returns why the replacement of a detached pod cannot start on another node, after an attempt to place it.
     pub(super) fn handover_failure(&mut self, pod: PodIndex, node: NodeIndex) -> Option<String> {
         let Denial::Handover { surge, .. } = self.denied.get(pod)? else {
             return None;
