@@ -37,8 +37,8 @@ const CONCURRENT_PODS: usize = 8;
 /// The `kind` under which a failure is recorded.
 const UNREAD_KIND: &str = "BusyRule";
 
-/// Records the pods that busy rules hold, and the first read error of each rule. A wait for the members of a
-/// StatefulSet is not recorded, because the forecast simulates it.
+/// Records the pods for which the webhook would start a `Busy` hold, and the first read error of each rule. A wait for
+/// the members of a StatefulSet is not recorded, because the forecast simulates it.
 pub async fn record_verdicts(
     client: &Client,
     installation: &Installation,

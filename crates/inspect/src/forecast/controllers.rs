@@ -115,7 +115,7 @@ pub(super) struct Controllers {
 }
 
 impl Controllers {
-    /// Calls `on_workload` with each controller, so that none is parsed twice.
+    /// Calls `on_workload` with each workload that it parses, so that the caller does not have to parse it again.
     pub(super) fn new(
         related: &Related,
         on_workload: &mut dyn FnMut(RelatedKind, &Workload),
@@ -162,7 +162,7 @@ impl Controllers {
         }
     }
 
-    /// Assigns the autoscaler to its target, if the target is in the input.
+    /// Assigns the autoscaler to its target, if the target is one of the top-level controllers in [`Self::specs`].
     fn add_autoscaler(&mut self, kind: RelatedKind, scaler: Scaler) {
         let target = &scaler.spec.scale_target_ref;
         let Some(target_kind) = RelatedKind::ALL
