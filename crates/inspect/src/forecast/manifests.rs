@@ -38,7 +38,8 @@ pub(crate) fn apply(
         warnings,
     };
 
-    // Each round replaces pods that were preempted in the previous one. They have lower priorities, so the loop ends.
+    // Each round after the first replaces pods that the previous round preempted. A pod preempts only pods of a lower
+    // priority, so the loop ends.
     loop {
         let input = configure(Input::from_cluster(cluster.clone(), &mut |_| {})?);
         let deleted = rollout.deleted.clone();

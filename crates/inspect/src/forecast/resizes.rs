@@ -25,7 +25,7 @@ impl Resizes {
         let Some(owner) = pod.metadata.controller() else {
             return false;
         };
-        // If the pod was never modified, admission caused any difference, and does so again.
+        // Unless the pod is known to be modified, assume that admission caused any difference, and does so again.
         if pod.metadata.generation <= 1 {
             return false;
         }

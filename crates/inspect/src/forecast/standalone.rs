@@ -83,7 +83,7 @@ impl Standalone {
                 continue;
             }
 
-            // The command needs no opt-in, so no fix suggests one.
+            // The command hands over most Deployments without an opt-in, so no fix suggests one for a Deployment.
             workload.opt_in = None;
             let handover = if self.ignored_namespaces.contains(&workload.namespace) {
                 Err("its namespace has the label belay.dev/ignore".to_owned())

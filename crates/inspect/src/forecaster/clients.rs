@@ -15,8 +15,8 @@ use crate::input::Input;
 
 impl Forecaster<'_> {
     /// Returns one query for each eviction client with `--evictor auto`, and otherwise the user's query. kubectl drains
-    /// the nodes that identify no client, except Fargate nodes. Named nodes and pools cannot be divided, so one client
-    /// drains all of them, and this fails if they identify several.
+    /// the nodes that identify no client. Named nodes and pools cannot be divided, so one client drains all of them,
+    /// and this fails if they identify several. Other selections omit Fargate nodes, unless no node would remain.
     pub(super) fn queries_by_client(&self, cluster: &Cluster) -> anyhow::Result<Vec<Query>> {
         let drain = match &self.query {
             Query::Drain(drain) if self.detects_client => drain,
