@@ -68,7 +68,8 @@ struct OmittedInput {
 }
 
 impl ChangeSet {
-    /// Compares the revisions. `namespace` is the default, and `selected` are the namespaces whose findings are reported.
+    /// Compares the revisions. `namespace` is the default namespace. `selected` are the namespaces whose findings are
+    /// reported, or empty for all.
     ///
     /// # Errors
     /// Fails if one of the `manifests` does not pass validation, unless that manifest is identical in `base`.
@@ -178,7 +179,8 @@ impl ChangeSet {
             }
         }
 
-        // kubectl ignored an object that no `---` followed, so the change that adds the separator also adds the object.
+        // kubectl ignored an object without `---` between it and the next one, so the change that adds the separator
+        // also adds the object.
         let separated: HashSet<&ManifestId> = self
             .manifests
             .iter()

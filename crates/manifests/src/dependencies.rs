@@ -70,8 +70,8 @@ impl<'a> Dependencies<'a> {
             .find_map(warnings::misread_because)
     }
 
-    /// Returns the claims and claim templates of `template` that `objects` lacks, but that an object of an unknown kind
-    /// mentions, so its operator may create them. Each has a message.
+    /// Returns the claims and ResourceClaimTemplates that `template` refers to and `objects` lacks, if the operator of
+    /// an unknown kind may create them. Each has a message.
     pub(super) fn missing_claims(
         &self,
         namespace: &str,

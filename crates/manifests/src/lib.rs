@@ -148,7 +148,7 @@ impl Manifests {
             unchanged_errors,
         } = source;
 
-        // A source without objects must fail a check. It needs its own entry only if none of its files fails the check.
+        // A source without objects must fail a check, so it gets its own entry unless one of `unread_files` fails it.
         let is_explained = unread_files
             .iter()
             .any(|(_, why)| !Omission::File(*why).is_harmless());

@@ -121,7 +121,7 @@ impl Needs {
         needs
     }
 
-    /// Relaxes a manifest and adds its needs. `minimum` is that of its autoscaler, or 0.
+    /// Relaxes a manifest and adds its needs. `minimum` is its entry in [`autoscaler_minimums`], or 0.
     fn add_manifest(&mut self, manifest: &mut Manifest, minimum: u64) {
         if let Some(Ok(RelatedObject::Workload(workload))) = &mut manifest.related {
             relax_template(&mut workload.spec.template.spec);
