@@ -33,7 +33,8 @@ impl History {
         let mut admitted = without_defaults(&running.spec, &running.metadata.labels);
         pod.spec = without_defaults(&pod.spec, &pod.metadata.labels);
 
-        // What the running pod had before admission: its template, otherwise the base revision, otherwise an estimate.
+        // What the running pod had before admission: its template unless an operator wrote it, otherwise the base
+        // revision, otherwise an estimate.
         let source_spec = source.and_then(WorkloadTemplate::pod_spec);
         let (declared, declared_annotations) = if !self.is_from_operator
             && let Some(source) = source

@@ -10,7 +10,8 @@ use belay_snapshot::{Cause, Cluster};
 use crate::limits::MAX_LISTED;
 use crate::manifest_object::ManifestId;
 
-/// Returns a warning if an object that is `missing` in `default` or in the `assumed` namespace exists in another one.
+/// Returns a warning if an object is `missing` in `default` or in the `assumed` namespace, and [`visit_existing`] finds
+/// it in another namespace.
 pub(super) fn misplaced<'a>(
     missing: impl Iterator<Item = &'a ManifestId>,
     assumed: Option<&str>,

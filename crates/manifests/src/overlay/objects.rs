@@ -10,7 +10,8 @@ use crate::manifest_object::{Content, Manifest, ManifestId};
 use crate::objects::{NewObjects, key};
 
 impl Merger {
-    /// Adds the `objects` and the manifests' DaemonSets to the rollout, if they differ from the cluster's.
+    /// Adds the `objects` and the manifests' DaemonSets to the rollout, if they differ from the cluster's. Skips those
+    /// that [`NewObjects::merge_existing`] drops, such as a claim that is already bound.
     pub(super) fn merge_objects(&mut self, manifests: &[Manifest], mut objects: NewObjects) {
         for (id, object) in &self.existing {
             objects.merge_existing(&self.without_applied_metadata(id, object));

@@ -128,7 +128,7 @@ fn normalized_metadata(pod: &Meta) -> Meta {
     meta
 }
 
-/// Returns the parts of a spec in which a running pod and a desired pod are compared, without Kubernetes' defaults.
+/// Returns a pod's spec without Kubernetes' defaults, and without what [`is_same`] ignores or compares separately.
 fn normalized_spec(pod: &Pod) -> PodSpec {
     let mut spec = PodSpec {
         node_name: String::new(),

@@ -120,8 +120,9 @@ impl Merger {
         }
     }
 
-    /// Deletes the workloads that have running pods but no `desired` ones, such as the shards that an operator removes.
-    /// Skips a manifest that is itself a `RelatedKind`, such as a Deployment, which is scaled to zero instead.
+    /// Deletes the workloads of `manifests` and of their base versions that have running pods but no `desired` ones,
+    /// such as the shards that an operator removes. Skips a manifest that is itself a `RelatedKind`, such as a
+    /// Deployment, which is scaled to zero instead.
     fn delete_emptied_workloads(
         &mut self,
         manifests: &[Manifest],
