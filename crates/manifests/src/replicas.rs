@@ -192,7 +192,7 @@ impl<'a> ReplicaBuilder<'a> {
         labels
     }
 
-    /// Returns the labels that the built-in controller adds to a pod.
+    /// Returns the labels that Kubernetes or Argo Rollouts adds to a pod.
     fn controller_labels(&self, position: Position) -> Vec<(&'static str, String)> {
         let expand = |pattern: &str| self.expand(pattern, position);
         let name = expand(self.set.name);

@@ -82,7 +82,8 @@ pub(crate) struct CommandLine<'a> {
 }
 
 impl CommandLine<'_> {
-    /// Returns the image name and flags to retain, for Cluster Autoscaler, or for Karpenter if it has a known flag.
+    /// Returns the image name and flags to retain, if the container is recognized as Cluster Autoscaler, or is
+    /// recognized as Karpenter and has a known flag.
     pub(crate) fn autoscaler(&self) -> Option<(String, Vec<String>)> {
         let (image_name, tag) = image_name_and_tag(self.image.unwrap_or_default());
 

@@ -56,8 +56,8 @@ impl AutoscalerGroup {
 
     /// Returns the index of a node's group. `pool` is the name of the node's group according to its labels.
     ///
-    /// Cluster Autoscaler asks the cloud provider, so this relies on how each provider names groups and nodes. A group
-    /// with the exact name wins, and otherwise the matching group with the longest name.
+    /// Cluster Autoscaler gets the group from the cloud provider, but Belay must infer it from names. A group that the
+    /// node's annotation or labels specify exactly wins, and otherwise the matching group with the longest name.
     pub fn position(groups: &[Self], node: &Meta, pool: Option<&str>) -> Option<usize> {
         let ids = [
             node.annotation(Annotations::AUTOSCALER_GROUP),

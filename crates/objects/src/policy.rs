@@ -89,7 +89,8 @@ impl PodDisruptionBudgetSpec {
             .is_some_and(|selector| selector.matches(labels))
     }
 
-    /// Returns why the API server rejects the budget, as a sentence without a period.
+    /// Returns why the API server rejects the budget, as a sentence without a period. Checks only the selector's
+    /// operators, `minAvailable` and `maxUnavailable`.
     pub fn violation(&self) -> Option<&'static str> {
         let mut expressions = self
             .selector

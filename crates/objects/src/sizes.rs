@@ -262,7 +262,7 @@ fn azure(name: &str) -> Option<Size> {
         return is_single_t4.then(|| Size::per_cpu(cpus, 7.0).with_gpus(1));
     }
 
-    // The largest sizes of the Arm series (feature `p`) have less memory per vCPU.
+    // Larger sizes of the Arm series (feature `p`) can have less memory per vCPU.
     let max_arm_cpus = if name.family == "E" { 20 } else { 32 };
     if has('p') && cpus > max_arm_cpus {
         return None;

@@ -69,7 +69,7 @@ impl Relaxation {
         let mut bound = self.bound_at(&prices);
         let mut random = Random::new();
         for _ in 0..ITERATIONS {
-            // The best prices lie on narrow ridges, so steps of all lengths and directions are tried.
+            // The best prices lie on narrow ridges, so both the length and the direction of a step are random.
             let longest = bound.clamp(cost / 20.0, cost.max(0.0));
             let length = longest / f64::from(1 << random.below(11));
 

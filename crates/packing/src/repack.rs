@@ -95,8 +95,8 @@ impl<'a> Repacker<'a> {
         }
     }
 
-    /// Makes a random change. Returns false if it finds nothing to change, if a pod gets no destination, or if the cost
-    /// would exceed `max_cost`. The caller must then undo the change.
+    /// Makes a random change. Returns false if [`Self::release_pods`] fails, if a pod gets no destination, or if the
+    /// cost would exceed `max_cost` along the way. The caller must then undo the change.
     pub(crate) fn repack(&mut self, max_cost: f64) -> bool {
         self.released.clear();
         self.receivers.clear();
@@ -366,7 +366,8 @@ impl<'a> Repacker<'a> {
         }
     }
 
-    /// Moves released pods to a bin until it can take no more. The pod that best matches the free resources goes next.
+    /// Moves released pods to a bin until it can take no more. The pod that best matches the free resources, with
+    /// random noise, goes next.
     fn fill(&mut self, bin: usize) {
         self.find_candidates(bin);
         let site = self.state.bins[bin].site;
@@ -374,7 +375,7 @@ impl<'a> Repacker<'a> {
         let mut has_bin_changed = true;
         loop {
             self.work += 10 + self.candidates.len();
-            // With spread constraints, the rules reject most candidates. The other scores then remain valid.
+            // Spread constraints can reject many candidates, and a rejection leaves the other scores valid.
             if has_bin_changed {
                 self.score_candidates(bin);
             }
@@ -495,8 +496,9 @@ impl<'a> Repacker<'a> {
         None
     }
 
-    /// Returns an offer up to `max_price` that fits a pod of the class. It is the one that fits the most worth for its
-    /// price, with random noise, or sometimes the cheapest one that fits all remaining pods that the family accepts.
+    /// Returns an offer within `max_price` and the quotas that fits a pod of the class. Of these, it is the one that
+    /// fits the most worth for its price, with random noise, or sometimes the cheapest one that fits all remaining pods
+    /// that the family accepts.
     fn choose_offer(&mut self, family: usize, class: usize, max_price: f64) -> Option<usize> {
         let state = &self.state;
         let site = state.family_site(family);

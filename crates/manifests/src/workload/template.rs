@@ -131,7 +131,7 @@ impl Template {
         }
     }
 
-    /// Applies the fields that are set in `other`. Supports the fields that custom kinds have outside a pod template.
+    /// Merges the containers, volumes, `hostNetwork` and main scheduling fields of `other`. Ignores its other fields.
     pub(crate) fn merge(&mut self, other: Self) {
         let spec = &mut self.spec;
         let new = other.spec;
