@@ -219,7 +219,7 @@ impl<'a> State<'a> {
                 .map(|group| ZoneCounts::new(problem, group))
                 .collect(),
             scratch: Vec::new(),
-            // Growing would copy the log. Unused capacity is never resident.
+            // Growing would copy the log. The spare capacity needs no physical memory until it is first written.
             log: Vec::with_capacity(MAX_UNDO_LOG + MAX_UNDO_LOG / 8),
         }
     }

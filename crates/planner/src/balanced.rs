@@ -72,7 +72,7 @@ pub(crate) fn approves<'a>(
             continue;
         };
 
-        // Savings are split among the pools in proportion to the price of their nodes.
+        // Savings are split among the pools in proportion to the price of their nodes in the set.
         let share = if total_price > 0.0 && pools.len() > 1 {
             known_price(members) / total_price
         } else {

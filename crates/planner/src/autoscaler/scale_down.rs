@@ -349,7 +349,7 @@ impl<'a> Planner<'a> {
         if is_otherwise_removable {
             message += "; nothing else blocks the node";
 
-            // A server is never idle, so a busy rule only helps the pods of jobs and runners.
+            // The pods of other controllers, such as ReplicaSets, are assumed to be servers that are never idle.
             let runs_jobs = matches!(
                 cluster.pods[pod].eviction.controller,
                 Controller::None | Controller::Job | Controller::Custom

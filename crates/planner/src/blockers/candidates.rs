@@ -29,7 +29,7 @@ pub(crate) struct Candidates {
     pub(crate) blocked_empty: BTreeMap<NodeId, Blocker>,
 }
 
-/// Splits the nodes that the options select into candidates and excluded nodes.
+/// Splits the nodes that the options select into candidates and excluded nodes. Skips NodeClaims that have no Node.
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     let find_names = |(namespace, name): &(String, String)| {
         cluster.names.find(namespace).zip(cluster.names.find(name))

@@ -142,8 +142,8 @@ pub(super) fn empty_nodes(
     let empty = NodePartition::of_empty_nodes(cluster, candidates);
     let blockers = Blockers::new(cluster, &options, Horizon::Now, &empty);
 
-    // Grouped by the kind of autoscaler that removes them, or `None` if they are blocked. Each group has the
-    // explanation for its first node.
+    // Grouped by the kind of their pool, or `None` if they are blocked. Each group has the explanation for its first
+    // node.
     let mut groups: BTreeMap<Option<PoolKind>, (String, Vec<NodeId>)> = BTreeMap::new();
     for (node, exclusion) in &candidates.excluded {
         if exclusion.reason != Reason::Empty || filled.contains(&Place::Node(*node)) {
