@@ -22,8 +22,9 @@ pub(super) fn of_candidate(
     let node = context.candidates[candidate].node;
     let mut refusal = Command::simulate(context, simulator, &[candidate]).err()?;
 
-    // Pods are placed largest first, so another pod can fail before a pinned one. Report the pinned pod, because more
-    // capacity would not help it. This is skipped if the cluster has a NodePool, which could launch a node for it.
+    // Pods are placed largest first, so another pod can fail before a pinned one. Report the pinned pod, because free
+    // capacity on the other nodes would not help it. This is skipped if the cluster has a NodePool, which might launch
+    // a node for it.
     if let Refusal::Pod(failure) = &mut refusal
         && failure.cause == Cause::NoPlace
         && context

@@ -42,7 +42,7 @@ pub fn summarize_pools(
         }
     }
 
-    // After a timeout, it is unknown whether a pool has removable nodes.
+    // After a timeout, a pool may have removable nodes that the search did not reach.
     if plan.next_lane.is_none() {
         let mut simulator = Simulator::new(cluster);
         simulator.set_limits(PlacementLimits::from(options));
@@ -60,7 +60,7 @@ pub fn summarize_pools(
     by_name(cluster, pools)
 }
 
-/// Returns the plan's result for each candidate.
+/// Classifies each candidate. For a node that remains, a single-node obstacle takes precedence over a used-up budget.
 fn candidate_outcomes(
     context: &PlanContext<'_>,
     plan: &Plan,

@@ -25,8 +25,8 @@ pub(super) fn of_node(cluster: &Cluster, options: &PlanOptions, node: &Node) -> 
     blockers
 }
 
-/// Returns a blocker if the pod may not return after its eviction, unless its loss is acceptable. Unknown admission
-/// only blocks a result that Belay executes.
+/// Returns a blocker if the pod may not return after its eviction. An unmanaged pod or a task is exempt if it is
+/// marked as safe to evict. Unknown admission only blocks a result that Belay executes.
 fn of_pod(cluster: &Cluster, id: PodId, is_executed: bool) -> Option<Blocker> {
     let pod = &cluster.pods[id];
     let blocker = |reason, problem: &str| {

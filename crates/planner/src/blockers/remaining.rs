@@ -47,7 +47,7 @@ pub(crate) fn explain(
 
         let blocker = match blockers.of(node, Some(&mut simulator)) {
             None => too_little_savings(options),
-            // The pod that cannot move may have arrived on the node in one of the steps.
+            // The steps may have caused the obstacle, for example by moving a pod to the node.
             Some(obstacle) if has_steps && !obstacle.is_limit() => obstacle.after("the last step"),
             Some(blocker) => blocker,
         };

@@ -10,8 +10,9 @@ use crate::budget::{Budgets, Limit, UNDERUTILIZED};
 
 /// Returns why the evictions must pause, or an error if the step must be withdrawn.
 ///
-/// Karpenter does not count these nodes as disrupted (`disruption/helpers.go`), so it can use the same budget for other
-/// nodes. The cluster needs only NodePools, NodeClaims and nodes, passed through [`super::disregard_taint`].
+/// Belay's evictions do not make Karpenter count a node as disrupted (`disruption/helpers.go`), so Karpenter can use
+/// the same budget for other nodes. The cluster needs only NodePools, NodeClaims and nodes, passed through
+/// [`super::disregard_taint`].
 pub fn eviction_pause(
     cluster: &Cluster,
     options: &PlanOptions,

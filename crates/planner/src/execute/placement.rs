@@ -246,7 +246,7 @@ fn awaited_driver(
 
     for (pod, node) in expected {
         let name = cluster.node_name(node);
-        // Even if the pod was placed, the node's limit for attached volumes is unknown without the CSINode.
+        // Even if the pod was placed, the limit for attached volumes is unknown until the CSINode lists the driver.
         if let Some(driver) = missing_csi_driver(cluster, pod, node) {
             return Some(format!(
                 "the CSINode of node {name} does not list the CSI driver {driver} yet"

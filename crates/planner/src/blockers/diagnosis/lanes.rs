@@ -12,8 +12,8 @@ use crate::budget::Limit;
 use crate::command::Command;
 use crate::context::PlanContext;
 
-/// Reports up to [`MAX_SHOWN`] budgets that allow fewer than two removals and so prevent merging. Those with the most
-/// candidates come first.
+/// Reports up to [`MAX_SHOWN`] budgets that allow at most one removal and have more candidates than they allow. Those
+/// with the most candidates come first.
 pub(super) fn small_budgets(context: &PlanContext<'_>) -> Vec<String> {
     let mut limited: Vec<(&Limit, Vec<usize>)> = context
         .budgets
