@@ -193,8 +193,8 @@ impl Lane {
     }
 }
 
-/// Runs the first round of each lane, which tries Karpenter's prefixes. Then continues round-robin with one set per
-/// lane, until all lanes are finished or the time runs out.
+/// Runs the first round of each lane: Karpenter's prefixes, or one set if the lane has no prefixes. Then continues
+/// round-robin with one set per lane, until all lanes are finished or the time runs out.
 pub(crate) fn search(
     context: &PlanContext<'_>,
     lanes: &mut [Lane],

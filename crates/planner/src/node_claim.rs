@@ -64,7 +64,7 @@ pub(super) fn needs(
             });
         }
 
-        // A NodeClaim that lacks a label of its NodePool's requirements is drifted. A pod's `NotIn` needs no label.
+        // A NodeClaim that lacks a label of its NodePool's requirements can drift. A pod's `NotIn` needs no label.
         let needs_value =
             template.requirements.get(name).is_some() || !requirement.allows_missing();
         if needs_value

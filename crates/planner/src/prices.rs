@@ -21,7 +21,7 @@ const MIN_PRICE_PER_CORE: f64 = 0.001;
 /// The minimum for a general-purpose on-demand node. It catches an hourly price that was read as a daily one.
 const MIN_ON_DEMAND_PRICE_PER_CORE: f64 = 0.004;
 
-/// Describes the prices of the worker nodes.
+/// Describes where the prices of the worker nodes come from.
 pub(super) fn prices(cluster: &Cluster) -> Prices {
     let mut counts: BTreeMap<PriceSource, usize> = BTreeMap::new();
     for source in workers(cluster).filter_map(|node| node.price_source) {
@@ -180,7 +180,8 @@ fn file_prices(cluster: &Cluster) -> Vec<FilePrice<'_>> {
     found
 }
 
-/// Returns one warning for all prices that are not exact. `listed` has the new nodes' types that have list prices.
+/// Returns one warning about prices that are estimated or missing from the price file. `listed` has the new nodes'
+/// types that have list prices.
 fn estimated_prices(cluster: &Cluster, listed: &BTreeSet<&str>) -> Option<Warning> {
     let missing: Vec<&Node> = workers(cluster)
         .filter(|node| is_missing_from_file(cluster, node))
@@ -231,7 +232,8 @@ fn describe_missing(cluster: &Cluster, missing: &[&Node]) -> Option<String> {
     ))
 }
 
-/// Returns one sentence for each way in which prices were estimated.
+/// Returns the warning's sentences about estimated prices. A spot node with an assumed discount is not also counted
+/// among the nodes that are estimated from their resources.
 fn describe_estimates(cluster: &Cluster, listed: &BTreeSet<&str>) -> Vec<String> {
     let mut sentences = Vec::new();
 

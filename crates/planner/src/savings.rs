@@ -117,7 +117,7 @@ fn not_searched(current: &Cluster, why: &str) -> SearchResult {
 }
 
 /// Searches for the steps, explains the nodes that remain, and predicts the autoscalers. All three share one deadline,
-/// but up to [`LATE_VERDICTS`] nodes are still simulated for a prediction after it.
+/// but the predictions still simulate Karpenter's prefixes and up to [`LATE_VERDICTS`] single nodes after it.
 fn search(
     projection: Projection,
     current: &Cluster,

@@ -46,7 +46,7 @@ pub(super) fn blocker_reports(
         let mut savings_per_hour = None;
         if rank < MAX_ESTIMATES && has_time() {
             let savings = savings_after_fix(cluster, options, group, has_time);
-            // An estimate that the deadline interrupted is too low.
+            // An estimate that the deadline interrupted can be too low.
             if savings > 0.0 && has_time() {
                 savings_per_hour = Some(HourlyPrice::new(savings));
             }

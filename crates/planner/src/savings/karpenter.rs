@@ -40,9 +40,8 @@ pub(super) fn remaining_nodes(
 
 /// Returns the verdicts for Karpenter's nodes, except those that the target did not search.
 ///
-/// A node that the target keeps is kept by Karpenter for the same reason, unless the node is already being deleted. A
-/// node that the target removes, or keeps only because of a rule of Belay, is removed by Karpenter if the budgets allow
-/// it and the node is empty, in Karpenter's best prefix, or removable on its own.
+/// [`Prediction::verdict`] evaluates the nodes that the target removes, or keeps only because of a rule of Belay.
+/// Karpenter keeps any other node for the same reason as the target, unless the node is being deleted and is not stuck.
 ///
 /// Nodes that are each removable can compete for the same free capacity. [`remaining_nodes`] shows which of them
 /// remain.
@@ -150,8 +149,8 @@ impl<'a> Prediction<'a> {
         }
     }
 
-    /// Returns the verdict for one node. `how` is the message if Karpenter removes it. `is_executed` is whether its
-    /// pool is in `executeNodePools`, whose budget of 0 is intended and gets no fix.
+    /// Returns the verdict for one node. `how` starts the message if Karpenter removes it. `is_executed` is whether its
+    /// pool is in `executeNodePools`. Such a pool needs a budget of 0, so its limits are reported without a fix.
     fn verdict(
         &mut self,
         candidate: &Candidate,
@@ -172,7 +171,8 @@ impl<'a> Prediction<'a> {
             return keeps(cluster, limit);
         }
 
-        // While nodes are within `consolidateAfter`, they accept no pods, so a simulation would not show the outcome.
+        // Karpenter only evaluates a settling node after `consolidateAfter`. A simulation now could wrongly keep the
+        // node, because its pods cannot move to other settling nodes.
         let needs_simulation = !cluster.nodes[node].is_settling
             && !self.best_prefix.contains(&node)
             && !is_removed_by_karpenter(self.results, name);
