@@ -172,7 +172,7 @@ impl NewNodeNeeds {
     }
 
     /// Returns whether a new node is in the required pool, if any, and passes the filters that do not depend on the
-    /// pods that move to it. `volumes` has the alternative requirements of each volume.
+    /// other pods that move to it. `volumes` has the alternative requirements of each volume.
     fn is_met_by(
         &self,
         cluster: &Cluster,

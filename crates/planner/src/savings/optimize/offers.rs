@@ -93,7 +93,8 @@ impl Launchable {
     }
 }
 
-/// Returns the labels for each possible zone. Every other label gets the value that a launch would choose.
+/// Returns the labels for each possible zone. Like a simulated launch, omits the labels without an `In` requirement,
+/// and chooses the alphabetically first value for the others.
 fn in_each_zone(cluster: &Cluster, requirements: &Requirements) -> Vec<Requirements> {
     let names = &cluster.names;
     let zone_key = cluster.names.find(ZONE);

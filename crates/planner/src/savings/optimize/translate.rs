@@ -476,7 +476,8 @@ impl<'a> Translator<'a> {
     }
 
     /// Adds the launchable nodes that accept at least one pod as offers, and returns the key of each family. Omits a
-    /// node if its DaemonSet pods do not fit, or if an offer of its family is as large and no more expensive.
+    /// node if its DaemonSet pods do not fit, or if an earlier offer of its family is at least as large. Offers are
+    /// added cheapest first.
     fn add_families(&self, translation: &mut Translation) -> Vec<FamilyKey> {
         let cluster = self.cluster;
         if self.needs.items.is_empty() {

@@ -258,8 +258,8 @@ impl Validator<'_> {
 
         // The new nodes are launched first, and Karpenter launches none once a NodePool has exceeded its limits.
         // The first new node is treated like the replacement of a command, which only has to fit after the removals.
-        // It is therefore accepted in a pool that already exceeds its limits, except in Execute mode, in which removals
-        // free no quota.
+        // It can therefore be accepted in a pool that already exceeds its limits, except in Execute mode, in which
+        // removals free no quota.
         let mut before_launch = self.quotas.clone();
         for (index, offer) in offers().enumerate() {
             for (quota, change) in &offer.quota_changes {

@@ -50,7 +50,7 @@ pub(in crate::savings) fn warnings(
         .iter()
         .map(|workload| name(now, workload))
         .collect();
-    // With a single node, this would list every agent.
+    // The warning about a single worker node already covers the DaemonSets.
     if !leaves_single_node {
         on_one_node.extend(collapsed_daemon_sets(now, after));
     }
