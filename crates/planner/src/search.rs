@@ -198,7 +198,8 @@ impl SetSearch {
             .select_allowed(context, candidates.iter().copied());
         let mut strategies = VecDeque::from([Strategy::prefixes(within_budget)]);
 
-        // Unlike the prefixes above, the other strategies start from every candidate that the budgets allow on its own.
+        // Unlike the prefixes above, the other strategies choose among all candidates that the budgets allow
+        // individually.
         let mut allowed: Vec<usize> = candidates
             .iter()
             .copied()

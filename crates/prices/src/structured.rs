@@ -309,7 +309,8 @@ fn record_from_fields(fields: &Map<String, Value>) -> Record {
         .collect()
 }
 
-/// Reads the instance type, and optionally the location and capacity type, from the keys of nested maps in any order.
+/// Reads the instance type, and optionally the location and capacity type, from the keys of nested maps. If two keys
+/// look equally like an instance type, the outer key is the location.
 fn record_from_path(path: &[&str]) -> Option<Record> {
     let (capacity_types, mut keys): (Vec<&str>, Vec<&str>) = path
         .iter()

@@ -187,7 +187,8 @@ impl Table {
         rows
     }
 
-    /// Infers the decimal mark of numbers such as `1.180` from the other prices, or from the sizes of the types.
+    /// Infers the decimal mark of numbers such as `1.180` from the unambiguous prices, or otherwise with
+    /// [`Self::plausible_mark`].
     fn decimal_mark(&self, rows: &[&Row]) -> Option<char> {
         let mut marks = BTreeSet::new();
         let mut ambiguous = Vec::new();
@@ -402,7 +403,7 @@ impl Table {
             }
 
             let price = self.hourly_price(row, column, mark)?;
-            // Exports have 0 for a type that is not sold, which would be the cheapest replacement for every node.
+            // Exports have 0 for a type that is not sold, which would otherwise look like a free replacement.
             if price <= 0.0 {
                 continue;
             }

@@ -121,7 +121,7 @@ fn label(pod: &PodFit) -> String {
     }
 }
 
-/// Writes why pods are rejected or cannot be checked, for the largest groups of pods that have the same reasons.
+/// Writes the reasons that `reasons_of` selects, for the largest groups of pods that have the same reasons.
 fn write_reasons(
     page: &mut Page,
     title: &str,

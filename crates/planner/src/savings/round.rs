@@ -106,7 +106,7 @@ pub(super) fn commands(
         round.steps.is_empty() && options.effective_min_savings() != MinSavings::default();
     if is_large || may_have_missed_nodes {
         round.add_single_nodes(&mut simulator, false, has_time);
-        // Replacing single nodes comes last, because a later search for sets could still merge those nodes.
+        // Postpone single replacements while sets are worth searching, because a set could still merge those nodes.
         if *effort == Effort::SingleNodes {
             round.add_single_nodes(&mut simulator, true, has_time);
         }
