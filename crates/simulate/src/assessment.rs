@@ -109,7 +109,7 @@ pub fn assess(cluster: &Cluster, answer: Answer) -> Assessment {
     }
 }
 
-/// Returns why no node can be evaluated, if the input has no nodes, or makes every node look empty or full.
+/// Returns why no node can be evaluated, if the input seems to lack all nodes, their allocatable amounts or their pods.
 pub fn unusable_input(cluster: &Cluster) -> Option<&'static str> {
     if !cluster.nodes.iter().any(|node| node.has_node_object) {
         return Some("the input contains no nodes");

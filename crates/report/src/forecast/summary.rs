@@ -51,8 +51,9 @@ pub(crate) fn headline(forecast: &Forecast) -> String {
     format!("{doubt}{}.", explanation(forecast))
 }
 
-/// Counts the workloads by their most severe open finding, and the findings that are not listed. Also specifies the
-/// input and, if all drains complete, the pod that causes a long drain.
+/// Counts the workloads by their most severe open finding, and the accepted findings. Outside the namespaces of `-n`,
+/// it counts only the open findings. Also specifies the input and, if all drains complete, the pod that causes the
+/// longest wait, unless that wait is short.
 pub(crate) fn overview(forecast: &Forecast) -> String {
     let has_manifests = forecast.manifests.is_some();
     let accepted = forecast.findings.len() - forecast.open_findings().count();
