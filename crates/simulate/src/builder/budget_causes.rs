@@ -7,8 +7,8 @@ use belay_objects::{IntOrText, PodDisruptionBudget};
 
 use crate::model::pod_budget::BudgetCause;
 
-/// Explains why a budget allows no disruption. `pods` counts the selected pods that are neither terminating nor
-/// finished, and `unready` has the sorted names of the unready ones.
+/// Explains why a budget allows no disruption. `pods` counts the selected pods that are not terminating, finished or
+/// bound to an unknown node, and `unready` has the sorted names of the unready ones.
 pub(super) fn cause(budget: &PodDisruptionBudget, pods: u32, unready: &[String]) -> BudgetCause {
     let has_failed = budget
         .status

@@ -238,8 +238,8 @@ impl<'a> DevicesBuilder<'a> {
         }
     }
 
-    /// Adds the existing ResourceClaims, and marks their devices as allocated. Returns the claims and the templates by
-    /// namespace and name.
+    /// Adds the ResourceClaims, including new ones from manifests, and marks their allocated devices as used. Returns
+    /// the claims and the templates by namespace and name.
     fn index_existing_claims(&mut self, devices: &mut Devices) -> Lookups<'a> {
         let mut lookups = Lookups::default();
         for (claim_index, ((namespace, name), claim)) in (0..).zip(&self.objects.claims) {

@@ -13,9 +13,9 @@ use crate::model::shape::Shape;
 
 impl Builder {
     /// Returns the quotas of these namespaces, with a used amount for each resource. If the status lacks an amount, as
-    /// for a quota in a manifest, it is computed from the input. Warns if the input only gives a lower bound.
+    /// for a quota in a manifest, it is estimated from the existing pods and claims. Warns if they may use more.
     ///
-    /// Call this before adding or removing pods.
+    /// Call this after adding the existing pods, and before adding new pods or removing any.
     pub(in crate::builder) fn current_quotas(
         &self,
         namespaces: &BTreeSet<&str>,
@@ -45,8 +45,8 @@ impl Builder {
         (current, warnings)
     }
 
-    /// Sums the usage of the existing pods and claims in each namespace. The builder does not store limits, so each
-    /// limit is taken to equal its request.
+    /// Sums the usage of the existing pods and claims in each namespace. A pod's shape has no limits, so each limit is
+    /// taken to equal its request.
     fn existing_usage<'a>(
         &self,
         namespaces: impl Iterator<Item = &'a str>,
@@ -108,7 +108,8 @@ fn uncounted(quota: &ResourceQuota) -> Vec<String> {
         .collect()
 }
 
-/// Fills in the missing used amounts from the namespace's `total`. Returns a warning if they may be too low.
+/// Fills in the missing used amounts from the namespace's `total`. Returns a warning if the pods and claims in `total`
+/// may use more than that.
 fn complete_status(quota: &mut ResourceQuota, total: &Resources) -> Option<Warning> {
     let is_scoped =
         !quota.spec.scopes.is_empty() || !quota.spec.scope_selector.match_expressions.is_empty();

@@ -40,7 +40,7 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    /// Counts a pod and its claims against their quotas. If any of them is rejected, nothing is counted.
+    /// Counts a pod and its new claims against their quotas. If any of them is rejected, nothing is counted.
     pub(crate) fn create(&mut self, creation: &Creation) -> Result<(), ReasonDetail> {
         let Creation {
             namespace, usages, ..
@@ -142,8 +142,8 @@ pub fn rejects_another_pod(quotas: &[ResourceQuota], running_pod: &PodSpec) -> O
     quotas.iter().find_map(|quota| violation(quota, &usage))
 }
 
-/// Returns why a quota rejects an object. A limit that is already exceeded only rejects an object that needs more of
-/// that resource.
+/// Returns why a quota rejects an object. A resource that is already over its limit is only reported as exceeded if the
+/// object needs more of it.
 fn violation(quota: &ResourceQuota, usage: &Usage) -> Option<String> {
     if !usage.is_in_scope(&quota.spec) {
         return None;

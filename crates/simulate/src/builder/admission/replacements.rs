@@ -99,8 +99,8 @@ impl Templates {
     }
 }
 
-/// Returns the fields of a spec that the review of its replacement needs, except those for Pod Security, whose
-/// violations are recorded separately. Omits the priority and the preemption policy, which admission computes again.
+/// Returns the fields of a spec that are reviewed for its replacement. Pod Security violations are recorded separately.
+/// Omits the priority and the preemption policy, which admission computes again.
 fn reduced(spec: &PodSpec) -> PodSpec {
     let reduced_container = |container: &Container| Container {
         name: container.name.clone(),
@@ -213,8 +213,9 @@ impl Builder {
         Arc::make_mut(&mut self.pods[index]).template = Some(template);
     }
 
-    /// Reviews the replacement of each pod, and frees the templates. Call this before adding or removing pods. Does
-    /// nothing, and returns no replacements, on a second call or if the builder is not from [`Self::for_evictions`].
+    /// Reviews the replacement of each pod, and frees the templates. Call this after adding the existing pods, and
+    /// before adding new pods or removing any. Does nothing, and returns no replacements, on a second call or if the
+    /// builder is not from [`Self::for_evictions`].
     pub(crate) fn review_replacements(&mut self) -> Replacements {
         let Some(templates) = self.admission.templates.take() else {
             return Replacements::default();
@@ -226,7 +227,7 @@ impl Builder {
             .map(|template| template.namespace.as_str())
             .collect();
         let (quotas, warnings) = self.current_quotas(&namespaces);
-        // A pod does not show whether objects of these kinds apply to it.
+        // A quota, a LimitRange or a namespace's Pod Security level can reject a pod that does not refer to it.
         let lacks_kind = [Kind::ResourceQuota, Kind::LimitRange, Kind::Namespace]
             .into_iter()
             .any(|kind| self.source.list_error(kind).is_some());
@@ -310,8 +311,8 @@ impl Builder {
     }
 }
 
-/// Returns whether a template's pods are recreated after an eviction. `is_verified` is false if the replacement
-/// requires an object whose kind was not read, or if listing ResourceQuotas, LimitRanges or Namespaces failed.
+/// Returns whether a template's pods are recreated after an eviction. `is_verified` is false if the review recorded a
+/// class or a Namespace as unverified, or if listing ResourceQuotas, LimitRanges or Namespaces failed.
 fn verdict(
     template: &Template,
     replacement: &Replacement,
