@@ -73,8 +73,8 @@ impl Builder {
 
     /// Infers DaemonSets from their pods.
     ///
-    /// A DaemonSet pod's affinity only specifies its own node. So the DaemonSet's affinity is assumed to exclude only
-    /// the NodePools that have initialized nodes and none of its pods on them.
+    /// A DaemonSet pod's required node affinity only specifies its own node. So that of the DaemonSet is assumed to
+    /// exclude only the NodePools that have initialized nodes and none of its pods on them.
     fn infer_daemons(
         &mut self,
         sources: &[NodeSource],
@@ -105,7 +105,7 @@ impl Builder {
     }
 
     /// Predicts a DaemonSet's next pod from the newest of its `pods`. The required node affinity is replaced by one
-    /// that only rules out `excluded_pools`. The node selector and the tolerations still apply.
+    /// that only rules out `excluded_pools`. The node selector and the tolerations are unchanged.
     fn inferred_daemon(
         &mut self,
         (namespace, name): (Name, Name),

@@ -253,7 +253,7 @@ impl Builder {
             namespaces: self.namespaces.keys().copied().collect(),
             admission_kinds: mem::take(&mut self.admission.needed),
 
-            // These fields are set later.
+            // Later steps set these fields if the command needs them.
             assumptions: Vec::new(),
             offers: Offers::default(),
             topology: Topology::default(),

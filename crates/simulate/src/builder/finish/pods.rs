@@ -83,7 +83,7 @@ fn request(shape: &Shape, resource: Resource) -> i64 {
         .map_or(0, |(_, amount)| *amount)
 }
 
-/// Converts a pod. Its volumes and devices are resolved later.
+/// Converts a pod, without resolving its volumes and devices.
 pub(super) fn convert_pod(
     pod: &PodEntry,
     node_ids: &HashMap<Name, NodeId>,
