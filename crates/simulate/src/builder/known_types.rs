@@ -124,8 +124,8 @@ impl Builder {
         types
     }
 
-    /// Gives each type the provider's labels that a pool or pod may refer to. Removes its other provider labels, which
-    /// would slow down every simulation.
+    /// Adds the provider's instance type labels that a pool or pod may refer to, if their values can be determined.
+    /// Removes the provider's other instance type labels, which would slow down every simulation.
     fn complete_labels(
         &mut self,
         live: &[InstanceType],

@@ -49,7 +49,7 @@ pub(super) struct PodEntry {
 }
 
 impl PodEntry {
-    /// Creates a pending pod with defaults for all other fields.
+    /// Creates the base entry for a simulated pod, which has no Pod object in the input.
     pub(super) fn pending(namespace: Name, name: Name, shape: u32, controller: Controller) -> Self {
         Self {
             namespace,

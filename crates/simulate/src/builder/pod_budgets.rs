@@ -16,7 +16,8 @@ use crate::model::pod_budget::{PodBudget, PodBudgets};
 use crate::model::selector_index::SelectorIndex;
 
 impl Builder {
-    /// Matches the budgets with all shapes, and explains those that are exhausted.
+    /// Finds the budgets that select each shape. An exhausted budget gets a cause if it selects one of the `pods` that
+    /// is not terminating.
     pub(super) fn pod_budgets(&mut self, pods: &[Arc<PodEntry>]) -> PodBudgets {
         let mut all = Vec::with_capacity(self.budgets.len());
         let mut selectors = Vec::with_capacity(self.budgets.len());

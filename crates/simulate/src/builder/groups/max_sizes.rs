@@ -33,8 +33,8 @@ struct Limit {
 type Zones = BTreeMap<usize, BTreeSet<Option<Name>>>;
 
 impl Cluster {
-    /// Fills in `Offers::max_sizes`. A pool that consists of several groups, such as one for each zone on GKE, gets one
-    /// template for each group.
+    /// Fills in `Offers::max_sizes`. If a pool's nodes fall under several maximums, such as one for each zone on GKE,
+    /// its template is split into one for each maximum.
     pub(super) fn add_max_sizes(&mut self, groups: &[AutoscalerGroup], members: &[Member<'_>]) {
         let pool_maximums = self.pool_maximums(groups, members);
         let mut indexes: BTreeMap<Scope, usize> = BTreeMap::new();

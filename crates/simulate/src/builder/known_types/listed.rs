@@ -20,8 +20,8 @@ const BURSTABLE: [&str; 3] = ["t3", "t3a", "t4g"];
 /// The largest size that is offered without a node of that type. Each type slows down every simulation.
 const MAX_CPUS: u32 = 64;
 
-/// If the cluster has AWS nodes, adds the common AWS types, and offers each AWS type at its list price times the
-/// [`markup`]. Otherwise falls back to [`offer_at_estimates`].
+/// If a node's type is in the built-in AWS list, adds the common AWS types, and offers each type that has a list price
+/// at that price times the [`markup`]. Otherwise falls back to [`offer_at_estimates`].
 ///
 /// Returns the types whose only price is the list price.
 pub(super) fn offer(

@@ -102,8 +102,8 @@ pub(in crate::builder) fn listed_values<'a>(
         .collect()
 }
 
-/// Expands each offering that omits the zone or the capacity type into offerings for the capacity types and the known
-/// zones that it applies to, such as the zones of the nodes and NodePools.
+/// Expands the offerings that omit the zone or the capacity type to the known capacity types and zones, such as the
+/// zones of the nodes and NodePools. If several offerings apply to one combination, the most specific one is used.
 pub(in crate::builder) fn expand(
     types: &mut [InstanceType],
     sources: &[NodeSource],
