@@ -5,7 +5,7 @@ use belay_objects::{
 };
 
 /// Returns a pod's effective requests. During a resize, this is the maximum of the desired, allocated and actual values.
-/// If the resize is infeasible, the desired values do not count.
+/// If the resize is infeasible and the status reports the other values, the desired values do not count.
 pub(crate) fn for_pod(pod: &Pod) -> Resources {
     let desired = desired_requests(&pod.spec);
     let reports_resources = container_statuses(pod)

@@ -161,8 +161,9 @@ impl VolumeResolver<'_> {
         Some([first, second?])
     }
 
-    /// Adds a claim to a pod's volumes. Returns an error if the claim or its volume is missing, or if the claim is
-    /// being deleted, is lost, cannot be bound or still waits for `Immediate` binding.
+    /// Adds a claim to a pod's volumes. Returns an error if the claim or its volume is missing, if the claim is being
+    /// deleted or is lost, if the PersistentVolume controller tries and fails to bind it, or if an existing claim still
+    /// waits for `Immediate` binding.
     fn add_claim(
         &mut self,
         (namespace, name): ClaimKey,

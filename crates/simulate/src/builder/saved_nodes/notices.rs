@@ -10,8 +10,8 @@ use belay_plan_types::{Warning, WarningReason};
 use super::files::{SavedNode, SavedNodes};
 use crate::new_node::published::PublishedDevices;
 
-/// Returns a warning that specifies the saved node that a pool's new nodes are assumed to match, and which of that
-/// node's devices and pods are not counted.
+/// Returns a warning that specifies the saved node that a pool's new nodes are assumed to match. The warning can also
+/// note that the input lacks that node's ResourceSlices, its pods or the cluster's DaemonSets.
 pub(super) fn template(
     files: &SavedNodes,
     published: &PublishedDevices<'_>,

@@ -136,7 +136,7 @@ impl<'a> Locations<'a> {
             }
             terms = terms_for_new_nodes(names, affinity);
 
-            // Drivers for local disks have their own label for the node, such as `topology.topolvm.io/node`.
+            // A driver for local disks can select the node by its own label, such as `topology.topolvm.io/node`.
             let has_regional_term = terms.iter().any(|term| {
                 term.iter()
                     .all(|expression| is_zone_or_region(names.text(expression.key)))

@@ -65,13 +65,14 @@ impl<'a> ProvisioningCheck<'a> {
             storage,
             overdue,
             installed_drivers,
-            // A driver does not have to create a CSIDriver, but the kubelet always lists it in the CSINode.
+            // A CSIDriver is optional, but the kubelet lists the drivers that register with it in the node's CSINode.
             knows_drivers: read_kinds.contains(&Kind::CsiNode) && !storage.csi_nodes.is_empty(),
             classes_with_volumes,
         }
     }
 
-    /// Returns the cause and the fix if an unbound claim needs a driver that is missing, or if its provisioner is late.
+    /// Returns the cause and the fix if an unbound claim needs a CSI driver that is known to be missing, or if its
+    /// provisioner is late.
     fn failure(&self, key: &str, claim: &PersistentVolumeClaim) -> Option<String> {
         let class_name = self.storage.class_of(claim);
         let class = self.storage.classes.get(class_name)?;
