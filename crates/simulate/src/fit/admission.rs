@@ -9,8 +9,8 @@ use crate::builder::Targets;
 use crate::ids::PodId;
 use crate::model::Cluster;
 
-/// Returns the results of the pods in `queue` that admission rejects, or whose manifest may be misread or uses a
-/// feature that Belay does not simulate. New pods use up quotas in the order of the input.
+/// Returns the results of the pods in `queue` that admission rejects, or whose manifests make the verdict unknown. New
+/// pods use up quotas in the order of the input, except that the DaemonSet pods of a rollout are last.
 pub(super) fn exclude_pods(
     cluster: &Cluster,
     queue: &[PodId],

@@ -64,7 +64,7 @@ pub fn roll_out(
     let (mut cluster, _) = run.builder.clone().finish_for(Purpose::Fit, now, options);
     cluster.real_names = vec![None; new_pods.len()];
 
-    // Within a priority, pods that can return to a previous node are first, so that other pods do not fill that node.
+    // Within a priority, pods that have a previous node are first, so that other pods do not fill that node.
     let mut queue = scheduling_queue(&cluster);
     let previous_nodes = previous_nodes(&cluster, &queue, &new_pods);
     queue.sort_by_key(|pod| {
@@ -253,7 +253,7 @@ fn ready(now: Timestamp) -> PodStatus {
     }
 }
 
-/// Explains why a pod has no node. The reasons of pools are omitted.
+/// Explains why a pod has no node. Omits why each pool refused to launch one.
 fn failure(fit: &PodFit) -> Setback {
     let reasons: Vec<&Because> = fit
         .because

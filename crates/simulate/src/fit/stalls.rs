@@ -137,7 +137,7 @@ fn lacks_object(because: &Because) -> bool {
     )
 }
 
-/// Describes what Cluster Autoscaler's status reports about a group that does not grow.
+/// Describes a problem that can prevent a group from growing, if Cluster Autoscaler's status reports one.
 fn group_failure(group: &AutoscalerGroup) -> Option<String> {
     let name = &group.name;
 

@@ -243,8 +243,8 @@ impl<'a> VolumeResolver<'a> {
         self.index_static_locations();
     }
 
-    /// Records which locations of static volumes each existing node can access, and which of them one new node can
-    /// access together.
+    /// Records which locations of static volumes each existing node can access, and the combinations of locations to
+    /// try for a new node.
     fn index_static_locations(&mut self) {
         let used: BTreeSet<u32> = self
             .volumes
