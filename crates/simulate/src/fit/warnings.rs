@@ -45,7 +45,8 @@ pub(super) fn warnings(
     warnings
 }
 
-/// Warns about workloads that exceed a quota and seem to run already. An update would free the quota of their old pods.
+/// Warns about workloads, other than DaemonSets, that exceed a quota and seem to run already. An update would free the
+/// quota of their old pods.
 fn already_running(
     cluster: &Cluster,
     results: &HashMap<PodId, PodResult>,

@@ -50,7 +50,8 @@ impl Machine {
     pub(crate) const NODE: u32 = 0;
 
     /// Copies the devices of a reference node, and [adjusts](adjust_to_peers) each one to the node's peers. `nodes[0]`
-    /// has the reference node's slices, and the other entries have those of the peers.
+    /// has the reference node's slices, and the other entries have those of the peers. If `nodes` is empty, the machine
+    /// has no devices.
     pub(crate) fn from_reference_node(
         catalog: &mut Catalog,
         origin: Origin,

@@ -179,7 +179,7 @@ impl Requirement {
         is_in_set && within(names, value, self.from, self.to)
     }
 
-    /// Returns the requirement that allows only what both allow.
+    /// Returns a requirement for the values that both allow. It can allow a missing label even if neither does.
     pub(crate) fn intersection(&self, names: &Names, other: &Self) -> Self {
         let from = self.from.max(other.from);
         let to = min_bound(self.to, other.to);

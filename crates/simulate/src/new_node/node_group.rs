@@ -43,7 +43,7 @@ impl Predictor<'_> {
             without_optional(&reference.labels(names, nodes, new_name), &varying);
         let allocatable = self.allocatable(&reference);
 
-        // If the group's nodes lack a well-known label, so does the new node, although Karpenter nodes always have it.
+        // If the group's nodes lack a well-known label, so does the new node. An unlisted one would allow any value.
         let mut values_by_key: BTreeMap<Name, Vec<Name>> = offers
             .well_known
             .iter()

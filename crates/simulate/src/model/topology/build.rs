@@ -160,7 +160,7 @@ impl TopologyBuilder<'_> {
             ..Rules::default()
         };
 
-        // kube-scheduler requires a single pod to match all terms (`interpodaffinity/filtering.go`).
+        // kube-scheduler counts a pod only if it matches all required affinity terms (`interpodaffinity/filtering.go`).
         if shape.affinity.len() > 1 {
             let all_selectors: Box<[PodSelector]> = shape
                 .affinity

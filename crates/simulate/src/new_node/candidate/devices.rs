@@ -97,7 +97,7 @@ impl NewNode {
 
     /// Explains why no instance type, or too few for `minValues`, can provide the pod's devices. Considers only the
     /// [`Self::types_to_explain`] that lack devices for the pod. Returns an error if any of their refusals is
-    /// uncertain, and otherwise describes the type with the most devices.
+    /// uncertain. Otherwise describes the one with the most devices, or reports `minValues` if there is no such type.
     pub(crate) fn why_no_devices(
         &self,
         cluster: &Cluster,
