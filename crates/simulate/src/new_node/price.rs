@@ -85,8 +85,8 @@ impl OfferedType {
         self.offers_for(cluster, requirements).next().is_some()
     }
 
-    /// Returns the highest price for the capacity type that would be launched, or `None` if no offer is compatible or
-    /// one of those prices is unknown.
+    /// Returns the highest price among the compatible offers of the capacity type that would be launched, or `None` if
+    /// there is no such offer or one of them has no price.
     fn highest_price(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         let key = cluster.offers.capacity_type?;
         for capacity_type in CAPACITY_TYPES {
@@ -244,7 +244,7 @@ fn cheaper_types(
         limit_spot_types(cluster, &requirements, &mut types)?;
     }
 
-    // The price check used spot prices, so the node may not be cheaper on demand.
+    // The price check prefers spot prices to on-demand prices, so the node may not be cheaper on demand.
     let on_demand = cluster.names.find(ON_DEMAND);
     if !is_spot_to_spot && allows_spot && allows_capacity_type(cluster, &requirements, on_demand) {
         require_capacity_type(cluster, &mut requirements, spot);

@@ -23,7 +23,8 @@ impl ReferenceNode {
     /// Returns the labels that differ between the peers of the reference node's instance type, and the labels that a
     /// node has only during a job, sorted by key.
     ///
-    /// Omits the labels whose value is the node's name, and the zone and capacity type, which the autoscaler chooses.
+    /// Omits the hostname, the labels whose value is the node's name, and the zone and capacity type, which the
+    /// autoscaler chooses.
     pub(crate) fn varying_labels(
         &self,
         names: &Names,
@@ -36,7 +37,7 @@ impl ReferenceNode {
             .map(|peer| &nodes[*peer])
             .filter(|peer| peer.instance_type == reference.instance_type);
 
-        // A starting node may lack a label only because it is added later.
+        // A starting node may not have all of its labels yet.
         let started_peers = peers.clone().filter(|peer| !peer.is_starting).count();
         let mut observed: BTreeMap<Name, ObservedLabel> = BTreeMap::new();
         for peer in peers {
