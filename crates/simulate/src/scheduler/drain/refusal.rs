@@ -29,7 +29,8 @@ pub enum Obstacle {
 }
 
 impl Placer<'_> {
-    /// Explains why a replacement finds no node, with one clause for each reason.
+    /// Explains why a replacement finds no node. If scale-up is enabled, the message can also include up to
+    /// [`MAX_SHOWN`] pools that add no node.
     pub(crate) fn refusal_message(&mut self, pod: PodId) -> String {
         if let Some(blocker) = self.scheduler.blocker(pod) {
             return blocker.message;

@@ -75,7 +75,8 @@ impl PodRequirements<'_> {
         Err(refusal)
     }
 
-    /// Adds the pod, and retains the instance types that have these labels and enough capacity.
+    /// Returns a copy of the node with the pod added. The copy retains the instance types that are offered with these
+    /// labels, have enough capacity, and run no DaemonSet or static pod that conflicts with the pod.
     fn add_with_labels(
         &self,
         cluster: &Cluster,

@@ -88,7 +88,8 @@ pub(super) fn example_node(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Option<NodeId
         .map(|shortage| shortage.example)
 }
 
-/// Describes every resource that any of `nodes` lacks. Resources that one example node lacks share a clause.
+/// Describes every requested resource that any of `nodes` lacks. One clause can cover several resources that its
+/// example node lacks.
 fn explain_shortages(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Option<String> {
     let mut remaining = shortages(cycle, nodes);
     if remaining.is_empty() {

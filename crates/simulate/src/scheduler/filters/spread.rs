@@ -97,7 +97,7 @@ fn min_domain_count(cycle: &Cycle<'_>, group: GroupId) -> i32 {
     let GroupKind::Spread { min_domains, .. } = topology.groups[group].kind else {
         return 0;
     };
-    // Karpenter can always launch another node, which is an empty hostname domain.
+    // Karpenter assumes that it can launch another node, which is an empty hostname domain.
     if domains.is_host && cycle.rules.is_karpenter() {
         return 0;
     }

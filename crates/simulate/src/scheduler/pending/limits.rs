@@ -144,7 +144,7 @@ impl Scheduler<'_> {
 
         let (needed, bound) = match smallest_capacity(cluster, template, pod, resource) {
             Some(capacity) => (capacity, ""),
-            // No known instance type is large enough, so the pod's request is the only lower bound.
+            // None of the template's instance types is large enough, so use the pod's request as a lower bound.
             None => (self.state.request(pod, resource), "at least "),
         };
 

@@ -111,7 +111,7 @@ impl Scheduler<'_> {
             let stage = Stage {
                 index,
                 level,
-                // Only Karpenter honors preferences, so only the levels without them apply to node groups.
+                // Cluster Autoscaler ignores preferences, so only the levels without them apply to node groups.
                 allows_node_groups: index >= with_preferences.len(),
             };
             if let Some(found) = self.find_new_node(pod, stage) {
