@@ -64,7 +64,7 @@ impl Scheduler<'_> {
             }
         }
 
-        // Unlike kube-scheduler, exclude nodes that are being removed but are not tainted yet.
+        // Unlike kube-scheduler, reject a node that is being removed even if it passes every filter.
         let deleting = take_rejected(&mut remaining, self.state.present());
         let cordoned = entries
             .iter_mut()
@@ -132,7 +132,8 @@ impl Scheduler<'_> {
         })
     }
 
-    /// Returns why a template launches no node for the pod. Reports limits only if they are the only certain obstacle.
+    /// Returns why a template launches no node for the pod. A certain obstacle takes precedence over limits, except
+    /// that a NodePool's limits can be reported instead of `NoInstanceType`.
     fn template_refusal(
         &mut self,
         index: u32,

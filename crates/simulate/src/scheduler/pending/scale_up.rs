@@ -154,8 +154,8 @@ impl Scheduler<'_> {
         result
     }
 
-    /// Places pods in order, and launches nodes from one template. With `retries_existing`, a pod uses an existing node
-    /// if the earlier placements satisfy its topology rules there.
+    /// Places pods in order, and launches nodes from one template. With `retries_existing`, a pod that
+    /// [may fit later](Self::may_fit_later) tries the existing nodes first.
     fn pack(
         &mut self,
         template: u32,

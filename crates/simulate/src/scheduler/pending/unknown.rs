@@ -326,7 +326,8 @@ fn types_advice(cluster: &Cluster, pool: PoolId, refusal: &str) -> String {
     )
 }
 
-/// Reports missing NodePools if the cluster has Karpenter nodes, or if the pod selects a NodePool.
+/// Reports that NodePools were not read, if that matters because the cluster has Karpenter nodes or the pod selects a
+/// NodePool.
 fn unread_node_pools(cluster: &Cluster, levels: &[&Level]) -> Option<ReasonDetail> {
     if cluster.read_kinds.contains(&Kind::NodePool) {
         return None;
@@ -376,7 +377,8 @@ fn is_group_known(cluster: &Cluster, key: Name, value: Name) -> bool {
         .any(|label| label.values().contains(&value))
 }
 
-/// Reports a node group without nodes that the pod selects, or that Cluster Autoscaler lists and the pod could use.
+/// Reports a node group that the pod selects and that may exist without a node or a template. If the pod selects no
+/// group or NodePool, reports the empty groups that Cluster Autoscaler lists.
 fn empty_group(cluster: &Cluster, level: &Level) -> Option<ReasonDetail> {
     let names = &cluster.names;
     let selected = selected_groups(cluster, level);

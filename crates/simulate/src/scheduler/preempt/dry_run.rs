@@ -48,7 +48,8 @@ impl<'a> DryRun<'a> {
                 }
                 GroupKind::Spread { max_skew, .. } => {
                     open.intersect_with(&topology.domains_of(group).labeled);
-                    // Victims only lower the minimum if their domain has the fewest pods, which satisfies any maxSkew.
+                    // Victims only lower the minimum if their domain then has the fewest pods, which satisfies any
+                    // maxSkew.
                     max_counts.push((group, cycle.max_domain_count(group, max_skew)));
                 }
                 GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
