@@ -208,8 +208,8 @@ fn not_found(cluster: &Cluster, name: &str) -> NotFound {
             pools[..MAX_LISTED_POOLS].join(", ")
         ),
     };
-    // `name` can still be the label value of an empty group's nodes, because the name of a GKE instance group or a
-    // self-managed group does not show that value.
+    // `name` can still be the label value of an empty group's nodes, because that value cannot be matched to every
+    // group's name, such as that of a GKE instance group.
     let empty = if empty_groups.is_empty() {
         String::new()
     } else {
@@ -368,7 +368,7 @@ fn predict_node(predictor: &mut Predictor<'_>, source: PredictionSource) -> Opti
         None => Vec::new(),
     };
 
-    // If the NodePool is the better source, nothing else is copied from the reference node.
+    // If the NodePool is the better source, the reference node is dropped after it has supplied the static pods.
     let (properties, reference) = match (source.launch, source.reference) {
         (Some(launch), _) => (launch, None),
         (None, Some(reference)) => (

@@ -26,7 +26,7 @@ impl NeededKinds {
     }
 }
 
-/// Returns the missing kinds that affect the result.
+/// Returns the missing kinds to report for a query, each with its effect on the result.
 pub fn unread(cluster: &Cluster, query: QueryKind) -> Vec<Unread> {
     let mut needed = NeededKinds::default();
     match query {

@@ -54,7 +54,8 @@ type Facts = BTreeMap<Topic, String>;
 type NodesByValue = BTreeMap<String, Vec<NodeId>>;
 
 /// Returns one sentence for each property in which an initialized node of the pool differs from the reference node.
-/// After [`MAX_SENTENCES`], a last entry counts the rest.
+/// A node of another instance type is compared only by its type, taints and static pods. After [`MAX_SENTENCES`], a
+/// last entry counts the rest.
 pub(super) fn differences(
     cluster: &Cluster,
     published: &PublishedDevices<'_>,

@@ -74,7 +74,8 @@ impl Simulator<'_> {
         self.cycle(pod, level).with_pod(&node)
     }
 
-    /// Restricts a new node to the pools of the removed nodes, and with [`Isolation::NodePoolAzStrict`] to their zones.
+    /// Rejects a new node unless a removed node is in its pool. With [`Isolation::NodePoolAzStrict`], also restricts
+    /// the new node to the zones of that pool's removed nodes.
     fn apply_isolation(&self, node: &mut NewNode) -> Result<(), NewNodeError> {
         let cluster = self.cluster;
         let pool = cluster.offers.templates[node.template as usize].pool;

@@ -345,7 +345,7 @@ impl<'a> State<'a> {
         Some(grant)
     }
 
-    /// Records a pod's devices on a new node.
+    /// Marks a pod's claims as allocated. The devices that they get on the new node are tracked with that node.
     pub(super) fn allocate_on_new_node(&mut self, pod: PodId, node: &NewNode) -> Option<Grant> {
         let cluster = self.cluster;
         let claims = self.claims_of(pod)?;
