@@ -101,7 +101,8 @@ impl TarInputState {
     }
 }
 
-/// Calls `on_member` for each relevant member of a tar archive. Returns `false` if the archive is truncated.
+/// Calls `on_member` for each member of a tar archive that is read or reported. Returns `false` if the archive is
+/// truncated.
 pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result<bool, Cause> {
     let state = TarInputState::new();
     let mut archive = tar::Archive::new(map_reads(input, |result| state.record_read(result)));
@@ -179,8 +180,8 @@ fn first_words(message: &str) -> String {
         .collect()
 }
 
-/// Calls `on_member` for each relevant member of a ZIP archive. `limit` must come from [`RatioLimit::for_size`],
-/// because it does not count the reads of `file`.
+/// Calls `on_member` for each member of a ZIP archive that is read or reported. `limit` must come from
+/// [`RatioLimit::for_size`], because the reads of `file` are not counted.
 pub(super) fn read_zip(
     file: File,
     limit: &RatioLimit,

@@ -207,7 +207,8 @@ fn next_section(
     }
 }
 
-/// Reads a document item by item. Falls back to the full parser if items cannot be parsed separately, as with aliases.
+/// Reads a document item by item. If items cannot be parsed separately, as with aliases, falls back to the full parser,
+/// unless the document is too large or that parser has failed too often in this file.
 fn read_document(
     text: &mut Text<'_>,
     collector: &mut Collector,

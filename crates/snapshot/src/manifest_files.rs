@@ -128,8 +128,8 @@ impl<M: FromManifest> ManifestFiles<M> {
     ///
     /// # Errors
     /// Fails if standard input is given twice, if a source cannot be read, or if a file is invalid, unless that file
-    /// was found in a directory and is identical in `other_revision`. Except with [`Purpose::Check`], input that is
-    /// empty or not rendered can also be an error.
+    /// was found in a directory and is identical in `other_revision`. Except with [`Purpose::Check`], input that has no
+    /// objects, contains an error message or is recognized as unrendered can also be an error.
     pub fn read(
         sources: &[Source],
         other_revision: &[Source],
@@ -226,7 +226,7 @@ fn read_objects<M: FromManifest>(
     let first = collector.manifests.len();
     let has_content = match read_text(text, file.in_directory, collector) {
         Ok(has_content) => has_content,
-        // The documents without a `kind` were collected, so a check judges each of them instead of the file.
+        // A check keeps the documents without a `kind`, so that it can report them individually.
         Err(LineError {
             cause: Cause::NoKind,
             ..

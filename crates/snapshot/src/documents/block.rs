@@ -193,7 +193,8 @@ fn items(
     Ok(())
 }
 
-/// Fails if the input is cut off after the item that ends at `end`, or if a log or a stray line follows the item.
+/// Fails if a log or a stray line follows the item that ends at `end`, or if the input ends with that item or in the
+/// first word after it.
 fn ensure_item_is_complete(
     text: &mut Text<'_>,
     end: usize,

@@ -403,7 +403,7 @@ impl<'a> ListReader<'a> {
 
         let type_meta = match self.collector.type_of(item_text, self.syntax, line) {
             Ok(type_meta) => type_meta,
-            // A JSON array of other values than objects is unrelated data.
+            // A forecast treats an item that is JSON but not an object, such as a number, as unrelated data.
             Err(_)
                 if self.collector.reads_all_manifests() && is_json_other_than_object(item_text) =>
             {

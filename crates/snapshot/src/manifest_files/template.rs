@@ -73,7 +73,7 @@ impl<'a> Directive<'a> {
         })
     }
 
-    /// Returns whether the directive's text can be an object if it follows `rendered`.
+    /// Returns whether the directive's output can be an object if it follows `rendered`.
     fn may_write_object(self, rendered: &str) -> bool {
         let (earlier_lines, line) = rendered.rsplit_once('\n').unwrap_or(("", rendered));
         if line.trim_end() == "---" {
