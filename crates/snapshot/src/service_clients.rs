@@ -36,8 +36,9 @@ impl Related {
         self.match_references(references.collect());
     }
 
-    /// Adds the Services that the references match to `used_services`, if all related kinds were requested. Earlier
-    /// users of ConfigMaps are matched again, because a ConfigMap can be new.
+    /// Adds the Services that the references match to `used_services`, if all related kinds were requested. Matches
+    /// through ConfigMaps are limited by [`MAX_CONFIG_MAP_DEPENDENCIES`]. Earlier users of ConfigMaps are matched
+    /// again, because a ConfigMap can be new.
     pub(crate) fn match_references(&mut self, mut all: BTreeSet<References>) {
         all.append(&mut self.config_maps.users);
         if all.is_empty() || !self.is_enabled {

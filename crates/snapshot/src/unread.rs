@@ -57,7 +57,7 @@ impl InputInfo {
     }
 
     fn source(&self) -> InputSource {
-        // Only Belay's own read of a cluster records a time, and it lists all namespaces.
+        // Only Belay's own read of a cluster records a time, and that read lists the pods of all namespaces.
         let has_time = self
             .header
             .as_ref()

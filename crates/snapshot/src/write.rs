@@ -13,7 +13,7 @@ use super::kinds::HEADER_KIND;
 use super::{Cluster, InputInfo, priorities};
 
 impl InputInfo {
-    /// Builds the header for a snapshot of this input.
+    /// Returns the input's header, or a new one, with the kinds and warnings of the entire input added.
     fn header(&self) -> Header {
         let mut header = self.header.clone().unwrap_or_else(|| Header::new(None));
         header.format = super::FORMAT;

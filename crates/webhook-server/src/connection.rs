@@ -165,7 +165,7 @@ async fn serve<S>(
 
     loop {
         tokio::select! {
-            // Poll the connection first, so that it is not closed as idle when a request has just arrived.
+            // Poll the connection first, so that a request that has just arrived is read before an idle close.
             biased;
             ended = &mut connection => {
                 if let Err(error) = ended {
@@ -177,7 +177,7 @@ async fn serve<S>(
                 is_shutting_down = true;
                 connection.as_mut().graceful_shutdown();
             }
-            // If a request has arrived in the meantime, the accept loop picks another connection to close.
+            // If a request is in flight by now, the connection stays open, and the accept loop tries again later.
             () = slot.close_requested() => {
                 if activity.active() == 0 {
                     if is_shutting_down || !is_h2 {

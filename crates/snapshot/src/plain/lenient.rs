@@ -33,7 +33,7 @@ pub(super) fn read_text<'de>(
         return Ok(scalar.into_text());
     }
 
-    // Only this value needs the full parser, for example because kubectl has folded it at 80 columns.
+    // Try the full parser on this value alone. For example, kubectl may have folded it at 80 columns.
     let indent = " ".repeat(min_indent.saturating_sub(1));
     let entry = format!("{indent}value: {first_line}\n{other_lines}");
     match full_yaml::read_erased(&entry, PhantomData::<SingleEntry>) {
