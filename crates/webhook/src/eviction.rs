@@ -293,8 +293,9 @@ fn extend_drain_without_policy(
     );
 }
 
-/// Records an eviction request against the drain of the pod's handover, if there is one. The drain stays active as long
-/// as requests arrive, even after the release and while a busy rule decides the response.
+/// Records an eviction request against the drain of the pod's handover, if there is one. This keeps the drain active,
+/// even after the release and while a busy rule decides the response. Ignores dry runs, terminating pods and requests
+/// for another UID.
 fn extend_drain(
     handlers: &Handlers,
     settings: &Settings,

@@ -108,7 +108,7 @@ impl PinnedCheck<'_> {
             },
         };
 
-        // A pinned pod is read for each request, because a user can opt it out. A failure must not end its hold.
+        // Read even a pod that is known to be pinned, because a user can opt it out. A failure must not end its hold.
         let known = candidate.known_placement;
         let placement = match self.live().read_placement(&pod, known).await {
             Ok(None) => return Ok(None),
@@ -201,8 +201,8 @@ impl PinnedCheck<'_> {
         state.placement
     }
 
-    /// Returns the node's other pods that Belay holds or would hold. If `is_node_removed` and Belay held a pod there in
-    /// this drain, appends the terminating and released pods that still have time to leave.
+    /// Returns the node's other pods that a policy or a busy rule holds or would hold. If `is_node_removed` and Belay
+    /// held a pod there in this drain, appends the terminating and released pods that still have time to leave.
     async fn neighbors(&self, pod: &PodView, is_node_removed: bool) -> Vec<AwaitedNeighbor> {
         let Self {
             handlers, settings, ..

@@ -23,8 +23,8 @@ use belay_cluster::settings::Settings;
 /// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
 /// `is_policy_unseen` means that a policy reports the workload as protected, although the cache does not.
 ///
-/// If the read fails, the pod is held if the cache or `is_policy_unseen` shows that a handover would protect it. If it
-/// is not held, the cached decision applies, and the error is a warning for the eviction client.
+/// If the read fails, the pod is held only if the cache or `is_policy_unseen` shows that a handover would protect it.
+/// If it is not held, the cached decision applies, and the error is a warning for the eviction client.
 pub(super) async fn hold_if_stale(
     handlers: &Handlers,
     settings: &Settings,
