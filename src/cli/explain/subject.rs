@@ -6,6 +6,9 @@ use clap::{Arg, Command, Error};
 
 use crate::cli::UsageError;
 
+/// The API groups of the types. A form with a version comes first, because it ends with the form without one.
+const GROUP_SUFFIXES: [&str; 4] = [".v1.apps", ".apps", ".v1alpha1.argoproj.io", ".argoproj.io"];
+
 /// A type of object that can be explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -34,29 +37,17 @@ impl Kind {
         }
     }
 
-    /// Returns the API group that can follow the name, without and with its version.
-    fn groups(self) -> &'static [&'static str] {
-        match self {
-            Self::Pod | Self::Node => &[],
-            Self::Workload => &["apps", "v1.apps"],
-            Self::Rollout => &["argoproj.io", "v1alpha1.argoproj.io"],
-        }
-    }
-
-    /// Parses a type case-insensitively, as kubectl does. Its API group can follow it, as in `deployments.apps` or
-    /// `deployments.v1.apps`.
+    /// Parses a type case-insensitively, as kubectl does. One of [`GROUP_SUFFIXES`] can follow it, as in
+    /// `deployments.apps`. The group is not compared with the type.
     fn from_name(name: &str) -> Option<Self> {
         let lowercase = name.to_ascii_lowercase();
-        let (name, group) = match lowercase.split_once('.') {
-            Some((name, group)) => (name, Some(group)),
-            None => (lowercase.as_str(), None),
-        };
-
-        let kind = Self::ALL
+        let name = GROUP_SUFFIXES
+            .iter()
+            .find_map(|suffix| lowercase.strip_suffix(suffix))
+            .unwrap_or(&lowercase);
+        Self::ALL
             .into_iter()
-            .find(|kind| kind.names().contains(&name))?;
-        let is_group_valid = group.is_none_or(|group| kind.groups().contains(&group));
-        is_group_valid.then_some(kind)
+            .find(|kind| kind.names().contains(&name))
     }
 }
 

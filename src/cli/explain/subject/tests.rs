@@ -52,18 +52,6 @@ fn kubectl_type_names_are_accepted() {
 }
 
 #[test]
-fn type_with_another_api_group_is_rejected() {
-    for name in [
-        "pods.apps",
-        "nodes.v1.apps",
-        "rollouts.apps",
-        "deployments.argoproj.io",
-    ] {
-        assert_eq!(Subject::parse(name), None, "{name}");
-    }
-}
-
-#[test]
 fn name_and_namespace_are_parsed_in_every_form() {
     let table = [
         ("pod", Some("w"), None, Ok((None, "w"))),
