@@ -11,7 +11,6 @@ use super::evictable;
 use crate::event::WaitMessage;
 use crate::machine::context::Context;
 use crate::machine::departures::is_outage_accepted;
-use crate::machine::handovers;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::recheck::NodePlan;
 use crate::machine::requests::Freshness;
@@ -159,10 +158,11 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
             .active_pods(workload)
             .any(|other| other.is_ready() && !other.is_on(&plan.node));
         if cx.has_exec() && !has_sibling && !is_outage_accepted(cx, plan, pod) {
+            let path = workload.path();
             return Err(Pause::failed(format!(
-                "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready pod. {}",
-                pod.name(),
-                handovers::advice(workload)
+                "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready \
+                 pod. Remove the toleration, or accept the outage with --skip-handover {path} --accept {path}",
+                pod.name()
             )));
         }
     }

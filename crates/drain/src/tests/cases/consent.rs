@@ -154,7 +154,7 @@ fn outage_of_a_returned_pod_needs_its_flag() {
             name: "restarts do not cover an unpredicted outage of several replicas",
             flags: Flags::named(&["n1"]).exec(SLEEP).accept("restarts"),
             exit_codes: &[5],
-            lines: &["exit with 5*tolerates the cordon"],
+            lines: &["exit with 5*tolerates the cordon*--accept shop/api"],
             absent: &["ExecStarted"],
             ..last_ready_pod_returns_to_the_node()
         },
