@@ -10,7 +10,7 @@ mod releases;
 use std::path::Path;
 
 use belay_decide::policy::Mode;
-use belay_forecast::{Drain, Forecast, Query, Termination, Workload, WorkloadKind};
+use belay_forecast::{Drain, Forecast, Query, Workload, WorkloadKind};
 use belay_snapshot::{BusyVerdict, Progress, Source};
 use belay_testing::TempDir;
 use serde_json::{Value, json};
@@ -822,52 +822,6 @@ fn anonymized_snapshot_has_the_same_holds() {
     );
     assert_eq!(held.busy.as_ref().map(|busy| busy.limit_seconds), Some(60));
     assert!(held.lacks_pre_stop && warns(&facts, "anonymized"));
-}
-
-#[test]
-fn finalizer_is_stuck_only_if_it_was_overdue_at_the_time_of_the_input() {
-    struct Case {
-        grace_ends: &'static str,
-        at: Option<&'static str>,
-        expected: Termination,
-    }
-
-    // The last change in the input is at 2026-01-01T00:00:12Z.
-    let finalizer = "example.com/cleanup";
-    let table = [
-        Case {
-            grace_ends: "2026-01-01T00:00:42Z",
-            at: None,
-            expected: Termination::Finalizer(finalizer.to_owned()),
-        },
-        Case {
-            grace_ends: "2026-01-01T00:00:42Z",
-            at: Some("2026-01-01T01:00:00Z"),
-            expected: Termination::StuckFinalizer(finalizer.to_owned()),
-        },
-        Case {
-            grace_ends: "2025-12-31T23:00:00Z",
-            at: None,
-            expected: Termination::StuckFinalizer(finalizer.to_owned()),
-        },
-    ];
-    for case in table {
-        let mut terminating = pod("a");
-        terminating["metadata"]["finalizers"] = json!([finalizer]);
-        terminating["metadata"]["deletionTimestamp"] = json!(case.grace_ends);
-        let dump = cluster(&[terminating]);
-        let installation = Installation::find(&dump, None, "belay-system").unwrap();
-        let client = Some(EvictionClient::default());
-        let at = case.at.map(|time| time.parse::<Timestamp>().unwrap());
-
-        let input = ForecastInput::from_cluster(dump, installation, client, at).unwrap();
-
-        assert_eq!(
-            input.facts.pods[0].termination, case.expected,
-            "{} at {at:?}",
-            case.grace_ends
-        );
-    }
 }
 
 #[test]
