@@ -59,21 +59,17 @@ pub(super) fn is_per_resource(unit: &str) -> bool {
     RESOURCES.iter().any(|word| singular.ends_with(word))
 }
 
-/// Returns whether a cell for the operating system is empty, or specifies Linux without a distribution or a license fee.
+/// Returns whether a cell for the operating system is empty, or specifies Linux without a distribution or SQL Server.
 pub(super) fn is_plain_linux(cell: &str) -> bool {
     let os = normalize(cell);
-    os.is_empty() || (os.starts_with("linux") && !is_paid_edition(&os))
+    os.is_empty() || (os.starts_with("linux") && !os.contains("withsql"))
 }
 
 /// Returns whether a cell specifies a Linux distribution that has no license fee.
 pub(super) fn is_free_distribution(cell: &str) -> bool {
     let os = normalize(cell);
-    !is_paid_edition(&os) && FREE_DISTRIBUTIONS.iter().any(|name| os.starts_with(name))
-}
-
-/// Returns whether a normalized operating system includes a license, as Ubuntu Pro and Linux with SQL Server do.
-fn is_paid_edition(os: &str) -> bool {
-    os.contains("pro") || os.contains("sql")
+    let is_paid_edition = os.contains("pro") || os.contains("sql");
+    !is_paid_edition && FREE_DISTRIBUTIONS.iter().any(|name| os.starts_with(name))
 }
 
 /// Returns the name of an instance type. Restores the lowercase names of AWS and Google Cloud, which a spreadsheet can

@@ -247,6 +247,11 @@ fn linux_with_a_license_fee_is_skipped() {
         a,Linux with SQL Server Standard,5\n\
         b,Linux with SQL Server Web,6";
     assert_eq!(offerings("prices", table), "a 1.000");
+
+    for os in ["Linux (no SQL)", "Linux Production"] {
+        let table = format!("type,os,price\na,{os},1");
+        assert_eq!(offerings("prices", &table), "a 1.000", "{os}");
+    }
 }
 
 #[test]
