@@ -112,6 +112,7 @@ pub(crate) fn pin(belay: &Path, xtask_command: &str) -> anyhow::Result<PathBuf> 
 }
 
 /// A package of the workspace.
+#[derive(Clone, Debug)]
 pub(crate) struct Package {
     pub(crate) name: String,
     pub(crate) version: String,
@@ -167,3 +168,6 @@ fn metadata() -> anyhow::Result<Value> {
     );
     serde_json::from_slice(&output.stdout).context("cargo metadata wrote no JSON")
 }
+
+#[cfg(test)]
+mod tests;

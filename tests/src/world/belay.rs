@@ -560,7 +560,8 @@ pub fn binary() -> anyhow::Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .current_dir(workspace())
-        .args(["build", "--quiet", "--package", "belay", "--bin", "belay"])
+        // With `--package`, the build would not share its crates with the tests.
+        .args(["build", "--quiet", "--bin", "belay"])
         // Benchmarks measure the profile that is shipped.
         .args((!cfg!(debug_assertions)).then_some("--profile=dist"))
         .arg("--message-format=json-render-diagnostics")
@@ -568,7 +569,7 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         .context("cannot run cargo")?;
     ensure!(
         output.status.success(),
-        "cargo build --package belay failed:\n{}",
+        "cargo build failed:\n{}",
         String::from_utf8_lossy(&output.stderr)
     );
     // Read the path from Cargo's output, because the target directory is configurable.
@@ -581,5 +582,5 @@ pub fn binary() -> anyhow::Result<PathBuf> {
             .filter(|_| is_belay)
             .map(PathBuf::from)
     });
-    executable.context("cargo build --package belay reported no executable")
+    executable.context("cargo build reported no executable")
 }
