@@ -26,11 +26,14 @@ pub const FOURTH: Release = Release("8eace780");
 /// The last release whose `belay drain` drains one node at a time.
 pub const FIFTH: Release = Release("d054c16e");
 
+/// The last release whose `belay drain` pulls no images in advance.
+pub const SIXTH: Release = Release("f7c871e8");
+
 /// The most recent release. CI builds only this one.
-pub const LATEST: Release = Release("f7c871e8");
+pub const LATEST: Release = Release("6aafeabf");
 
 /// The releases before [`LATEST`].
-pub(super) const EARLIER: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+pub(super) const EARLIER: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 
 /// One dev profile for all releases, so that they share the compiled dependencies that their lock files have in common.
 const PROFILE: [&str; 4] = [

@@ -1,6 +1,6 @@
 //! The upgrades from the releases before the latest one. Only the release run builds these commits.
 
-use belay_e2e::programs::released::{FIFTH, FIRST, FOURTH, SECOND, THIRD};
+use belay_e2e::programs::released::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
 
 use super::{
     commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots,
@@ -102,4 +102,29 @@ fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_fifth_release()
 #[test]
 fn detached_pods_survive_upgrade_and_rollback_from_fifth_release() {
     detach::upgrade_and_roll_back(FIFTH);
+}
+
+#[test]
+fn holds_and_surges_survive_upgrade_and_rollback_from_sixth_release() {
+    upgrade_and_roll_back(SIXTH, "is unschedulable");
+}
+
+#[test]
+fn plans_snapshots_and_baselines_are_compatible_with_sixth_release() {
+    exchange_plans_snapshots_and_baselines(SIXTH);
+}
+
+#[test]
+fn concurrent_commands_with_several_nodes_survive_upgrade_and_rollback_from_sixth_release() {
+    commands::upgrade_and_roll_back_concurrent_commands(SIXTH);
+}
+
+#[test]
+fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_sixth_release() {
+    restarts::upgrade_and_roll_back(SIXTH);
+}
+
+#[test]
+fn detached_pods_survive_upgrade_and_rollback_from_sixth_release() {
+    detach::upgrade_and_roll_back(SIXTH);
 }

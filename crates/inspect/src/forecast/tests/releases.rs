@@ -1,4 +1,4 @@
-//! Reads snapshots that released versions wrote from `releases/dump.json`. Never edit or regenerate them.
+//! Reads snapshots that released versions wrote from the two dumps in `releases/`. Never edit or regenerate them.
 //!
 //! | File | Binary | Command |
 //! |---|---|---|
@@ -6,6 +6,10 @@
 //! | `0.3.0.json` | commit `8eace780` | `belay snapshot --from dump.json` |
 //! | `0.3.0-anonymized.json` | commit `8eace780` | `belay snapshot --anonymize --from dump.json` |
 //! | `0.4.0.json` | commit `d054c16e` | `belay snapshot --from dump.json` |
+//! | `0.5.0.json` | commit `f7c871e8` | `belay snapshot --from dump.json` |
+//! | `0.5.0-data-store.json` | commit `f7c871e8` | `belay snapshot --from data-store.json` |
+//! | `0.6.0.json` | commit `6aafeabf` | `belay snapshot --from dump.json` |
+//! | `0.6.0-data-store.json` | commit `6aafeabf` | `belay snapshot --from data-store.json` |
 
 use belay_forecast::{Drain, NodeSelection, Query};
 use belay_plan_types::{PlanOptions, Reason, WarningReason};
@@ -31,7 +35,7 @@ const REPORTED_WITHOUT_TEMPLATES: [&str; 3] = [
 /// Only the sidecar of `api` has a hook, which both versions accepted.
 const CORRECTIONS: [&str; 1] = ["NoPreStop Deployment/shop/api"];
 
-fn findings(text: &str) -> Vec<String> {
+fn forecast_all(text: &str) -> Forecast {
     let cluster = read(text);
     let installation = Installation::find(&cluster, None, "belay-system").unwrap();
     let ForecastInput { input, facts } =
@@ -49,9 +53,11 @@ fn findings(text: &str) -> Vec<String> {
         nodes: NodeSelection::All,
         ..Drain::default()
     });
-    let forecast =
-        belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap();
-    forecast
+    belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap()
+}
+
+fn findings(text: &str) -> Vec<String> {
+    forecast_all(text)
         .findings
         .iter()
         .map(|finding| format!("{:?} {}", finding.reason, finding.workload))
@@ -91,6 +97,18 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
             &REPORTED,
             true,
         ),
+        (
+            "0.5.0",
+            include_str!("releases/0.5.0.json"),
+            &REPORTED,
+            true,
+        ),
+        (
+            "0.6.0",
+            include_str!("releases/0.6.0.json"),
+            &REPORTED,
+            true,
+        ),
     ];
     for (name, text, reported, has_names) in table {
         let comparable = |findings: Vec<&str>| {
@@ -108,6 +126,55 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
             comparable(actual.iter().map(String::as_str).collect()),
             comparable(expected),
             "{name}"
+        );
+    }
+}
+
+/// A snapshot has neither environment variables nor images, so only `usedServices` and `role` can show these facts.
+#[test]
+fn snapshots_of_releases_keep_their_dependents_and_data_stores() {
+    struct Case {
+        name: &'static str,
+        text: &'static str,
+        knows_data_store: bool,
+    }
+    for case in [
+        Case {
+            name: "dump",
+            text: include_str!("releases/data-store.json"),
+            knows_data_store: true,
+        },
+        Case {
+            name: "0.5.0",
+            text: include_str!("releases/0.5.0-data-store.json"),
+            knows_data_store: false,
+        },
+        Case {
+            name: "0.6.0",
+            text: include_str!("releases/0.6.0-data-store.json"),
+            knows_data_store: true,
+        },
+    ] {
+        let forecast = json!(forecast_all(case.text));
+        let outage = &forecast["findings"][0];
+        assert_eq!(
+            outage["workload"], "Deployment/shop/orders",
+            "{}",
+            case.name
+        );
+        assert_eq!(
+            outage["dependents"],
+            json!(["Deployment/shop/web"]),
+            "{}",
+            case.name
+        );
+
+        let fix = outage["fix"].as_str().unwrap();
+        assert_eq!(
+            fix.contains("keeps data"),
+            case.knows_data_store,
+            "{}: {fix}",
+            case.name
         );
     }
 }
