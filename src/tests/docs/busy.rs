@@ -156,3 +156,11 @@ fn every_hint_is_documented_with_its_idle_and_busy_values() {
     );
     assert_documented(ANNOTATIONS_PAGE, ["\"on-completion\"", MANAGED_ANNOTATION]);
 }
+
+#[test]
+fn guide_shows_the_elasticsearch_rule_that_the_webhook_tests() {
+    const PAGE: &str = "docs/guides/statefulsets.md";
+    const VALUES: &str = "crates/webhook/src/tests/busy_evictions/elasticsearch.yaml";
+    let block = format!("```yaml\n{}```", read(VALUES));
+    assert!(read(PAGE).contains(&block), "{PAGE} differs from {VALUES}");
+}

@@ -10,7 +10,9 @@ use super::*;
 const STATEFUL_SETS: &str =
     include_str!("../../../../../charts/belay/files/presets/statefulsets.yaml");
 const LONGHORN: &str = include_str!("../../../../../charts/belay/files/presets/longhorn.yaml");
-const GUIDE: &str = include_str!("../../../../../docs/guides/statefulsets.md");
+
+/// `src/tests/docs/busy.rs` checks that the guide shows these values.
+const ELASTICSEARCH: &str = include_str!("elasticsearch.yaml");
 
 fn stateful_set() -> Value {
     json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"namespace": "default", "name": "db", "uid": "s"},
@@ -232,15 +234,9 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
 
 #[tokio::test]
 async fn rule_in_the_guide_waits_for_the_operators_health_field() {
-    let (values, _) = GUIDE
-        .rsplit_once("```yaml\n")
-        .unwrap()
-        .1
-        .split_once("```")
-        .unwrap();
     let api = cluster(&json!({}), "").await;
     for status in [json!({}), json!({"health": "yellow"})] {
-        let webhook = start(&testing::config(values), &api, &json!({}));
+        let webhook = start(&testing::config(ELASTICSEARCH), &api, &json!({}));
         let (mut sink, object) = related(&webhook);
         sink.apply(object("default", "logs", &status));
         assert_eviction(
