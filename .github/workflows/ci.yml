@@ -66,7 +66,12 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: ${{ env.GO_VERSION }}
+          # Karpenter can require a newer patch version than the runner has.
+          check-latest: true
           cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Compute the cache key
         id: key
         env:
@@ -111,17 +116,25 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: ${{ env.GO_VERSION }}
+          # Karpenter can require a newer patch version than the runner has.
+          check-latest: true
           cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - uses: actions/cache/restore@v5
         with:
           path: ~/.cache/belay
           key: ${{ needs.programs.outputs.cache-key }}
       - name: Run the stage
-        if: matrix.stage != 'image'
-        run: if [[ $RUN == --all ]]; then cargo xtask test --all "$STAGE"; else cargo xtask test "$STAGE"; fi
-      - name: Run the stage as root
-        if: matrix.stage == 'image'
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test "$STAGE"
+        run: |
+          command=(cargo xtask test "$STAGE")
+          if [[ $RUN == --all ]]; then command+=(--all); fi
+          # xtask/src/test/stages.rs declares which stages need root, and a test compares this list with it.
+          case $STAGE in
+            argo-cd | image) sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "${command[@]}" ;;
+            *) "${command[@]}" ;;
+          esac
       - uses: actions/upload-artifact@v6
         if: failure()
         with:

@@ -3,6 +3,7 @@
 mod binaries;
 mod changes;
 mod cpu;
+mod inputs;
 mod processes;
 pub(crate) mod programs;
 mod results;
@@ -16,13 +17,14 @@ mod times;
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
+use belay_test_programs::which;
 use clap::Args;
 
 use self::binaries::Binaries;
 use self::results::Results;
 use self::runner::Runner;
 use self::schedule::{Job, Limits};
-use self::selection::{Selected, SelectionArgs};
+use self::selection::{Selected, Selection, SelectionArgs};
 use self::stages::{Stage, Work};
 use self::steps::Step;
 use crate::{packages, workspace};
@@ -45,13 +47,17 @@ pub(crate) struct TestArgs {
 pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     let directory = workspace::target_dir()?.join("xtask");
     let results = Results::open(&directory)?;
-    let mut selected = args.selection.select(&results)?;
+    let Selection {
+        mut selected,
+        suggested,
+    } = args.selection.select(&results)?;
     if args.list {
-        for selected in &selected {
-            println!("{}", selected.stage.name);
+        for name in selection::stage_names(&selected) {
+            println!("{name}");
         }
         return Ok(());
     }
+
     args.selection.resume(&mut selected, &results)?;
     let started = Instant::now();
     // A filter decides which stages run only after the build.
@@ -69,6 +75,12 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     print!("{}", times::summary(&totals.times));
     println!("{} passed, {} failed", totals.passed, totals.failed);
     args.selection.print_skipped();
+    if !suggested.is_empty() {
+        println!(
+            "the changes can also affect these suites, which did not run:\n    cargo xtask test {}",
+            suggested.join(" ")
+        );
+    }
     println!(
         "finished in {} min {} s",
         time.as_secs() / 60,
@@ -84,12 +96,11 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
 /// Checks what the stages need from the machine, so that a run fails or asks before it has spent much time.
 fn ensure_requirements<'a>(stages: impl IntoIterator<Item = &'a Stage>) -> anyhow::Result<()> {
     let ensure = |stage: &Stage| {
-        if matches!(stage.work, Work::Image) {
-            ensure!(
-                packages::is_root()?,
-                "it needs root, to build an image and to run the binary in a chroot"
-            );
-        }
+        ensure!(!stage.needs_root || packages::is_root()?, "it needs root");
+        ensure!(
+            !stage.needs_micromamba() || which("micromamba").is_some(),
+            "it needs micromamba in $PATH, to install programs from conda-forge"
+        );
         stage
             .package
             .as_ref()

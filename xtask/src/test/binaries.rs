@@ -1,5 +1,6 @@
 //! Builds the test binaries, and lists their tests.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -29,14 +30,16 @@ impl Binaries {
         if let Some(target) = targets.find(|target| !stages::runs_target(target)) {
             bail!("no stage runs the test target {target}; add it to xtask/src/test/stages.rs");
         }
-        let mut flags = Vec::new();
+        let mut flags = BTreeSet::new();
         for stage in stages {
             match &stage.work {
                 Work::Unit => {
                     flags.extend(["--lib", "--bins"].map(str::to_owned));
                     flags.extend(UNIT_TARGETS.map(|name| format!("--test={name}")));
                 }
-                Work::Suite(suite) => flags.push(format!("--test={}", suite.binary)),
+                Work::Suite(suite) => {
+                    flags.insert(format!("--test={}", suite.binary));
+                }
                 _ => {}
             }
         }

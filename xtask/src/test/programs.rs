@@ -7,7 +7,7 @@ use std::process::Command;
 use belay_test_programs::{Need, Programs};
 use clap::Args;
 
-use super::selection::{Selected, Tests};
+use super::selection::Selected;
 use super::stages::{self, ORACLES, STAGES, Work};
 use crate::workspace;
 
@@ -47,9 +47,8 @@ pub(crate) fn run(args: &ProgramsArgs) -> anyhow::Result<()> {
             continue;
         }
         let stage_needs = Selected {
-            stage,
             is_release,
-            tests: Tests::All,
+            ..Selected::whole(stage)
         }
         .needs();
         match &stage.work {

@@ -11,10 +11,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 
-use super::changes::Graph;
+use super::inputs::Graph;
 use super::runner::Outcome;
 use super::selection::Selected;
-use super::stages::Stage;
 use super::steps::{self, Step};
 use crate::workspace;
 
@@ -56,7 +55,7 @@ pub(super) struct Results {
     /// The environment variables that change what the tests do.
     variables: BTreeMap<OsString, OsString>,
     /// How many steps of each stage have passed in this run. The lock also serializes the updates of the file.
-    passed_steps: Mutex<BTreeMap<&'static str, usize>>,
+    passed_steps: Mutex<BTreeMap<String, usize>>,
 }
 
 impl Results {
@@ -97,13 +96,17 @@ impl Results {
         Ok(results)
     }
 
+    pub(super) fn graph(&self) -> &Graph {
+        &self.graph
+    }
+
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns whether the whole stage has passed with the same inputs, and has not failed since.
     pub(super) fn has_passed(&self, selected: &Selected) -> bool {
-        let result = self.stage(selected.stage.name);
+        let result = self.stage(&selected.name());
         self.key(selected)
             .is_some_and(|key| result.passed_with.contains(&key))
     }
@@ -115,7 +118,7 @@ impl Results {
     /// Stores a step's outcome immediately, so that an interrupted run keeps it.
     pub(super) fn record(&self, step: &Step<'_>, outcome: &Outcome) {
         let mut passed_steps = self.lock();
-        let count = passed_steps.entry(step.selected.stage.name).or_default();
+        let count = passed_steps.entry(step.selected.name()).or_default();
         *count += usize::from(outcome.has_passed);
         let has_stage_passed = step.selected.is_whole() && *count == step.steps_in_stage;
         if let Err(error) = self.update(step, outcome, has_stage_passed) {
@@ -130,9 +133,7 @@ impl Results {
         has_stage_passed: bool,
     ) -> anyhow::Result<()> {
         let mut stages = self.read()?;
-        let result = stages
-            .entry(step.selected.stage.name.to_owned())
-            .or_default();
+        let result = stages.entry(step.selected.name()).or_default();
         let ids = step.ids();
         result.failure.ids.retain(|id| !ids.contains(id));
         if !outcome.has_passed {
@@ -155,7 +156,7 @@ impl Results {
         } else if has_stage_passed {
             result.failure = Failure::default();
             // A stage can have read files that were edited during the run.
-            let digest = |tree: &Tree| self.digest(step.selected.stage, tree);
+            let digest = |tree: &Tree| self.digest(step.selected, tree);
             if let Some(before) = self.tree.as_ref().map(digest)
                 && self.current_tree().is_ok_and(|now| digest(&now) == before)
             {
@@ -177,7 +178,7 @@ impl Results {
                 .variables
                 .contains_key(OsStr::new(workspace::BELAY_BIN))
         })?;
-        let digest = self.digest(selected.stage, tree);
+        let digest = self.digest(selected, tree);
         Some(format!(
             "{digest} {} {:?} {:?}",
             self.toolchain,
@@ -187,9 +188,9 @@ impl Results {
     }
 
     /// Hashes the files that can affect a stage. The hash function can change only with the toolchain.
-    fn digest(&self, stage: &Stage, tree: &Tree) -> String {
+    fn digest(&self, selected: &Selected, tree: &Tree) -> String {
         let mut hasher = DefaultHasher::new();
-        for file in self.graph.inputs(stage, tree.keys().map(String::as_str)) {
+        for file in selected.inputs(&self.graph, tree.keys().map(String::as_str)) {
             tree.get_key_value(file).hash(&mut hasher);
         }
         format!("{:016x}", hasher.finish())
@@ -240,7 +241,7 @@ impl Results {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, usize>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
         self.passed_steps
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -7,10 +7,12 @@ use belay_test_programs::Need;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::changes;
+use super::changes::changed_files;
+use super::inputs::{Graph, has_prefix};
 use super::results::Results;
 use super::stages::{self, ORACLES, Run, STAGES, SUITES, Stage, Tier, Work};
 use super::steps::Step;
+use crate::workspace::{self, Package};
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -28,8 +30,8 @@ pub(super) struct SelectionArgs {
     /// passed with the same inputs.
     #[arg(long)]
     all: bool,
-    /// Skip the stages that the changes since this commit or branch cannot affect, and those that have passed with the
-    /// same inputs. Add the stages whose subject has changed.
+    /// Run only the quick stages for the changes since this commit or branch, and print the affected suites. With --all,
+    /// run those too. It does not repeat a stage that has passed with the same inputs.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "stages")]
     changed: Option<String>,
     /// Run only the tests that have failed and have not passed since.
@@ -44,10 +46,20 @@ pub(super) struct SelectionArgs {
     skip: Vec<String>,
 }
 
+/// What a run includes.
+#[derive(Debug)]
+pub(super) struct Selection {
+    pub(super) selected: Vec<Selected>,
+    /// The stages that the changes can affect, but that `--changed` does not run.
+    pub(super) suggested: Vec<&'static str>,
+}
+
 /// A stage, and how this run runs it.
 #[derive(Debug)]
 pub(super) struct Selected {
     pub(super) stage: &'static Stage,
+    /// The crate whose unit tests run. The stage `unit` is selected once for each crate.
+    pub(super) package: Option<Package>,
     /// Whether it runs as in the release run.
     pub(super) is_release: bool,
     pub(super) tests: Tests,
@@ -64,6 +76,49 @@ pub(super) enum Tests {
 }
 
 impl Selected {
+    /// Returns all tests of a stage, as CI runs them.
+    pub(super) fn whole(stage: &'static Stage) -> Self {
+        Self {
+            stage,
+            package: None,
+            is_release: false,
+            tests: Tests::All,
+        }
+    }
+
+    /// Returns every stage, with `unit` once for each crate.
+    pub(super) fn every(graph: &Graph) -> Vec<Self> {
+        let mut every = Vec::new();
+        for stage in STAGES {
+            if matches!(stage.work, Work::Unit) {
+                every.extend(graph.packages().iter().map(|package| Self {
+                    package: Some(package.clone()),
+                    ..Self::whole(stage)
+                }));
+            } else {
+                every.push(Self::whole(stage));
+            }
+        }
+        every
+    }
+
+    /// Returns the name under which its result is stored.
+    pub(super) fn name(&self) -> String {
+        match &self.package {
+            Some(package) => format!("{}-{}", self.stage.name, package.name),
+            None => self.stage.name.to_owned(),
+        }
+    }
+
+    /// Returns the files that can affect its result.
+    pub(super) fn inputs<'a>(
+        &self,
+        graph: &Graph,
+        files: impl Iterator<Item = &'a str>,
+    ) -> Vec<&'a str> {
+        graph.inputs(self.stage, self.package.as_ref(), files)
+    }
+
     pub(super) fn is_whole(&self) -> bool {
         self.tests == Tests::All
     }
@@ -82,7 +137,7 @@ impl Selected {
             }
             Some(_) if needs.contains(&Need::OldestKubernetes) => {}
             // The default stages stay on the prebuilt control plane, so the release run covers both versions.
-            Some(_) if self.is_release && self.stage.tier != Tier::Default => {
+            Some(_) if self.is_release && !Run::Default.includes(self.stage.tier) => {
                 needs.push(Need::NewestKubernetes);
             }
             _ => {}
@@ -103,13 +158,8 @@ impl SelectionArgs {
         }
     }
 
-    pub(super) fn select(&self, results: &Results) -> anyhow::Result<Vec<Selected>> {
+    pub(super) fn select(&self, results: &Results) -> anyhow::Result<Selection> {
         stages::ensure_known(self.stages.iter().chain(&self.skip))?;
-        let mut selected = if self.failed {
-            failed(results)?
-        } else {
-            self.by_stage_flags()
-        };
         // `--skip a b` would otherwise run only `b`.
         if let Some(name) = self
             .skip
@@ -120,9 +170,28 @@ impl SelectionArgs {
                 "--skip {name} has no effect on the listed stages; to skip several stages, separate them with commas"
             );
         }
+
+        let mut selection = if self.failed {
+            Selection {
+                selected: failed(results)?,
+                suggested: Vec::new(),
+            }
+        } else if let Some(base) = &self.changed {
+            let files = changed_files(&workspace::root_dir(), base)
+                .inspect_err(|error| eprintln!("treating every file as changed, because {error:#}"))
+                .ok();
+            self.for_changes(results.graph(), files.as_deref())
+        } else {
+            Selection {
+                selected: self.by_stage_flags(results.graph()),
+                suggested: Vec::new(),
+            }
+        };
+
+        let selected = &mut selection.selected;
         if selected.is_empty() {
             eprintln!("no stage to run, because the changes affect none");
-            return Ok(selected);
+            return Ok(selection);
         }
         selected.retain(|one| !self.skip.iter().any(|name| name == one.stage.name));
         ensure!(!selected.is_empty(), "--skip leaves no stage to run");
@@ -133,7 +202,7 @@ impl SelectionArgs {
             !selected.is_empty(),
             "--filter applies only to `unit` and to test suites; select one, or remove --filter"
         );
-        Ok(selected)
+        Ok(selection)
     }
 
     fn reuses_passes(&self) -> bool {
@@ -155,7 +224,7 @@ impl SelectionArgs {
             |one: &mut Selected| self.reuses_passes() && one.is_whole() && results.has_passed(one);
         let passed: Vec<_> = selected
             .extract_if(.., has_passed)
-            .map(|one| one.stage.name)
+            .map(|one| one.name())
             .collect();
         if !passed.is_empty() {
             println!("passed with the same inputs: {}", passed.join(", "));
@@ -167,11 +236,11 @@ impl SelectionArgs {
         Ok(())
     }
 
-    fn by_stage_flags(&self) -> Vec<Selected> {
+    fn by_stage_flags(&self, graph: &Graph) -> Vec<Selected> {
         let run = self.run();
         let searches_all_suites =
             !self.filter.is_empty() && run == Run::Default && self.changed.is_none();
-        let is_wanted = |stage: &&Stage| {
+        let is_wanted = |stage: &Stage| {
             if !self.stages.is_empty() {
                 self.stages.iter().any(|name| name == stage.name)
             } else if searches_all_suites {
@@ -180,25 +249,53 @@ impl SelectionArgs {
                 run.includes(stage.tier)
             }
         };
-        let mut stages: Vec<_> = STAGES.iter().filter(is_wanted).collect();
-        if let Some(base) = &self.changed {
-            stages = changes::select(&stages, base, run != Run::Quick);
-        }
-        let tests = || {
-            if self.filter.is_empty() {
-                Tests::All
-            } else {
-                Tests::Containing(self.filter.clone())
+
+        let mut selected = Selected::every(graph);
+        selected.retain(|one| is_wanted(one.stage));
+        for one in &mut selected {
+            one.is_release = self.all;
+            if !self.filter.is_empty() {
+                one.tests = Tests::Containing(self.filter.clone());
             }
-        };
-        stages
-            .into_iter()
-            .map(|stage| Selected {
-                stage,
-                is_release: self.all,
-                tests: tests(),
+        }
+        selected
+    }
+
+    /// Selects the stages for `--changed`. `files` is `None` if any file can have changed.
+    fn for_changes(&self, graph: &Graph, files: Option<&[String]>) -> Selection {
+        let is_affected = |one: &Selected| {
+            files.is_none_or(|files| {
+                !one.inputs(graph, files.iter().map(String::as_str))
+                    .is_empty()
             })
-            .collect()
+        };
+        let is_subject = |one: &Selected| {
+            files.is_none_or(|files| files.iter().any(|file| has_prefix(file, one.stage.subject)))
+        };
+
+        let mut selected = self.by_stage_flags(graph);
+        selected.retain(is_affected);
+        if self.run() == Run::Default {
+            selected.retain(|one| match one.stage.tier {
+                Tier::Quick => true,
+                Tier::Chart => is_subject(one),
+                Tier::Default | Tier::Extended | Tier::Release => false,
+            });
+        }
+
+        // Almost every change can affect the release run's stages, which take hours together.
+        let running = stage_names(&selected);
+        let suggested = STAGES
+            .iter()
+            .filter(|stage| stage.tier != Tier::Quick && !running.contains(&stage.name))
+            .map(Selected::whole)
+            .filter(|one| is_affected(one) && (one.stage.tier != Tier::Release || is_subject(one)))
+            .map(|one| one.stage.name)
+            .collect();
+        Selection {
+            selected,
+            suggested,
+        }
     }
 
     pub(super) fn print_skipped(&self) {
@@ -206,6 +303,15 @@ impl SelectionArgs {
             println!("skipped by --skip: {}", self.skip.join(", "));
         }
     }
+}
+
+/// Returns the name of each selected stage once.
+pub(super) fn stage_names<'a>(
+    selected: impl IntoIterator<Item = &'a Selected>,
+) -> Vec<&'static str> {
+    let mut names: Vec<_> = selected.into_iter().map(|one| one.stage.name).collect();
+    names.dedup();
+    names
 }
 
 /// Fails if a filter matches no test, or a failed test no longer exists. The run would pass without running them.
@@ -222,11 +328,7 @@ pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> 
                             .any(|test| test.contains(text)),
                         "no test has {text:?} in its name; specify its stage, as in `cargo xtask test unit --filter TEXT`. \
                          The searched stages are {}",
-                        selected
-                            .iter()
-                            .map(|one| one.stage.name)
-                            .collect::<Vec<_>>()
-                            .join(", ")
+                        stage_names(selected.iter().copied()).join(", ")
                     );
                 }
             }
@@ -245,14 +347,16 @@ pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> 
 }
 
 fn failed(results: &Results) -> anyhow::Result<Vec<Selected>> {
-    let failed = STAGES.iter().filter_map(|stage| {
-        let failure = results.failure(stage.name)?;
-        Some(Selected {
-            stage,
-            is_release: failure.is_release,
-            tests: Tests::Failed(failure.ids),
-        })
-    });
+    let failed = Selected::every(results.graph())
+        .into_iter()
+        .filter_map(|one| {
+            let failure = results.failure(&one.name())?;
+            Some(Selected {
+                is_release: failure.is_release,
+                tests: Tests::Failed(failure.ids),
+                ..one
+            })
+        });
     let failed: Vec<_> = failed.collect();
     ensure!(
         !failed.is_empty(),

@@ -11,6 +11,8 @@ use crate::tools::{ACTIONLINT, DENY, MDBOOK, Tool};
 pub(super) enum Tier {
     /// Needs only Rust and a C compiler.
     Quick,
+    /// Also needs Helm, but starts no cluster.
+    Chart,
     /// Also needs the prebuilt control plane.
     Default,
     /// The rest of CI. Can need Go, Chromium, other tools and the latest released commit.
@@ -32,7 +34,7 @@ impl Run {
     pub(super) fn includes(self, tier: Tier) -> bool {
         match self {
             Self::Quick => tier == Tier::Quick,
-            Self::Default => matches!(tier, Tier::Quick | Tier::Default),
+            Self::Default => matches!(tier, Tier::Quick | Tier::Chart | Tier::Default),
             Self::Extended => tier == Tier::Extended,
             Self::All => true,
         }
@@ -45,10 +47,11 @@ pub(super) struct Stage {
     pub(super) tier: Tier,
     pub(super) work: Work,
     pub(super) inputs: Inputs,
-    /// The prefixes of the files that the stage exists to test. If one changes, `--changed` adds the stage, even to a
-    /// shorter run.
+    /// The prefixes of the files that the stage exists to test. Only a change of these makes `--changed` run a stage
+    /// of [`Tier::Chart`], or suggest one of [`Tier::Release`].
     pub(super) subject: &'static [&'static str],
     pub(super) needs: &'static [Need],
+    pub(super) needs_root: bool,
     pub(super) package: Option<Package>,
     /// The CPU-seconds above which a run reports the stage. contributing/development.md states the processor.
     pub(super) cpu_budget: u64,
@@ -58,7 +61,7 @@ pub(super) struct Stage {
 pub(super) enum Work {
     Format,
     Lint,
-    /// The unit tests of all crates, and the integration tests in [`UNIT_TARGETS`].
+    /// The unit tests, and the integration tests in [`UNIT_TARGETS`]. Each crate has a separate result.
     Unit,
     Doc,
     /// Runs a tool with these arguments.
@@ -70,8 +73,8 @@ pub(super) enum Work {
 /// What can change the result of a stage. Its subject, the code of its suite and the crates that the suite links always can.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Inputs {
-    /// Any file.
-    Everything,
+    /// The files that can affect a crate's unit tests. They differ by crate.
+    UnitTests,
     /// Any file except a page of the documentation.
     Code,
     /// The code of every crate.
@@ -122,8 +125,25 @@ pub(super) const ORACLES: &str = "oracles";
 /// The directory of the Helm chart.
 pub(super) const CHARTS: &str = "charts/";
 
-/// The chart tests compare the manual with the chart.
-const CHART_INPUTS: Inputs = Inputs::Files(&[CHARTS, "README.md", "docs/"]);
+/// The chart and its tests.
+const CHART_FILES: &[&str] = &[CHARTS, "tests/chart/"];
+
+/// Some chart tests compare the manual with the chart.
+const CHART_AND_MANUAL: Inputs = Inputs::Files(&[CHARTS, "README.md", "docs/"]);
+
+/// The chart tests that read the manual, and need only Helm.
+const CHART_DOCS: &[&str] = &[
+    "busy::values_in_the_guides_",
+    "documentation::",
+    "forecast::",
+    "monitoring::alerts::",
+    "rbac::rbac_page_",
+    "rbac::readme_",
+    "security::documented_values_",
+];
+
+/// The chart tests that start a cluster.
+const CHART_LIVE: &[&str] = &["live::", "upgrade::upgrade_restarts_", "warnings::"];
 
 /// The chart tests that need a Go program or a Go module.
 const CHART_ORACLES: &[&str] = &[
@@ -187,6 +207,7 @@ const fn stage(
         inputs,
         subject: &[],
         needs: &[],
+        needs_root: false,
         package: None,
         cpu_budget,
     }
@@ -239,11 +260,13 @@ const DENY_CHECKS: Work = Work::Tool(
 pub(super) static STAGES: &[Stage] = &[
     stage("format", Tier::Quick, 30, Work::Format, Inputs::Code),
     stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Code),
-    stage("unit", Tier::Quick, 470, Work::Unit, Inputs::Everything),
+    stage("unit", Tier::Quick, 470, Work::Unit, Inputs::UnitTests),
+    // It builds an image, and runs the binary in a chroot.
     Stage {
         package: Some(BUILDAH),
         ..stage("image", Tier::Release, 4000, Work::Image, ALL_OF_BELAY)
     }
+    .needs_root()
     .subject(&["Dockerfile", ".dockerignore", "image/"]),
     // Each certificate test waits out the two minutes in which a new CA must be trusted.
     suite(
@@ -423,7 +446,6 @@ pub(super) static STAGES: &[Stage] = &[
     suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
         .with_drain()
         .subject(&[
-            "crates/drain/",
             "README.md",
             "docs/examples/drain-role.yaml",
             "docs/images/drain-terminal.svg",
@@ -444,8 +466,10 @@ pub(super) static STAGES: &[Stage] = &[
     suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
+    // It runs in a separate network namespace.
     suite("argo-cd", Tier::Release, 300, &["argo_cd::"], [1, 1, 100])
         .needs(&[Need::ArgoCd])
+        .needs_root()
         .subject(&[
             "docs/integrations/gitops.md",
             "tests/src/argo_cd",
@@ -512,25 +536,41 @@ pub(super) static STAGES: &[Stage] = &[
     ),
     stage(
         "chart",
-        Tier::Default,
-        380,
+        Tier::Chart,
+        220,
         tests("chart", &[""], 120),
-        CHART_INPUTS,
+        Inputs::Files(&[CHARTS]),
+    )
+    .subject(CHART_FILES),
+    stage(
+        "chart-live",
+        Tier::Default,
+        140,
+        tests("chart", CHART_LIVE, 120),
+        Inputs::Files(&[CHARTS, "docs/operations/runbooks.md"]),
     ),
+    stage(
+        "chart-docs",
+        Tier::Chart,
+        20,
+        tests("chart", CHART_DOCS, 120),
+        CHART_AND_MANUAL,
+    )
+    .subject(&[CHARTS, "README.md", "docs/", "tests/chart/"]),
     stage(
         "chart-keys",
         Tier::Release,
         400,
         tests("chart", CHART_KEYS, BACKGROUND),
-        CHART_INPUTS,
+        Inputs::Files(&[CHARTS]),
     )
-    .subject(&[CHARTS, "tests/chart/"]),
+    .subject(CHART_FILES),
     stage(
         "chart-oracles",
         Tier::Release,
         200,
         tests("chart", CHART_ORACLES, 100),
-        CHART_INPUTS,
+        CHART_AND_MANUAL,
     )
     .needs(&[Need::ChartOracles, Need::CertManagerCrds])
     .subject(&[
@@ -610,8 +650,22 @@ impl Stage {
         Self { needs, ..self }
     }
 
+    const fn needs_root(self) -> Self {
+        Self {
+            needs_root: true,
+            ..self
+        }
+    }
+
     const fn subject(self, subject: &'static [&'static str]) -> Self {
         Self { subject, ..self }
+    }
+
+    /// Returns whether the stage runs a program that only conda-forge provides.
+    pub(super) fn needs_micromamba(&self) -> bool {
+        self.needs
+            .iter()
+            .any(|need| matches!(need, Need::OldestKubernetes | Need::ArgoCd))
     }
 
     pub(super) fn suite(&self) -> Option<&Suite> {

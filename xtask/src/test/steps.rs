@@ -121,7 +121,11 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
         Work::Tool(tool, args) => steps = check(BACKGROUND, tool.binary()?.as_os_str(), args),
         Work::Image => steps = check(BACKGROUND, workspace::xtask().as_os_str(), &["image"]),
         Work::Unit => {
-            for binary in binaries.unit() {
+            let directory = selected.package.as_ref().map(|package| &package.directory);
+            for binary in binaries
+                .unit()
+                .filter(|binary| Some(&binary.package) == directory)
+            {
                 let tests = selected_tests(binary, Binaries::list(binary)?);
                 steps
                     .extend((!tests.is_empty()).then(|| {

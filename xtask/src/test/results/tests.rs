@@ -1,5 +1,5 @@
 use super::*;
-use crate::test::selection::Tests;
+use crate::test::selection::{Tests, stage_names};
 use crate::test::stages::STAGES;
 
 /// A repository with one file, and a directory for the results.
@@ -51,9 +51,9 @@ impl Drop for Fixture {
 
 fn faults(is_release: bool, tests: Tests) -> Selected {
     Selected {
-        stage: STAGES.iter().find(|stage| stage.name == "faults").unwrap(),
         is_release,
         tests,
+        ..Selected::whole(STAGES.iter().find(|stage| stage.name == "faults").unwrap())
     }
 }
 
@@ -112,15 +112,8 @@ fn pass_counts_only_for_the_same_inputs() {
 #[test]
 fn edit_repeats_only_the_stages_that_it_can_affect() {
     let fixture = Fixture::new("edits");
-    let all: Vec<_> = STAGES
-        .iter()
-        .map(|stage| Selected {
-            stage,
-            is_release: false,
-            tests: Tests::All,
-        })
-        .collect();
     let results = fixture.start_run();
+    let all = Selected::every(results.graph());
     for selected in &all {
         pass(&results, selected);
     }
@@ -134,7 +127,7 @@ fn edit_repeats_only_the_stages_that_it_can_affect() {
     for (file, expected) in [
         (
             "docs/guides/drain.md",
-            vec!["unit", "chart", "chart-keys", "chart-oracles", "book"],
+            vec!["unit", "chart-docs", "chart-oracles", "book"],
         ),
         (
             "crates/drain/src/run.rs",
@@ -158,14 +151,31 @@ fn edit_repeats_only_the_stages_that_it_can_affect() {
     ] {
         let path = fixture.write_to(file, "edited");
         let results = fixture.start_run();
-        let repeated: Vec<_> = all
-            .iter()
-            .filter(|one| !results.has_passed(one))
-            .map(|one| one.stage.name)
-            .collect();
+        let repeated = stage_names(all.iter().filter(|one| !results.has_passed(one)));
         assert_eq!(repeated, expected, "{file}");
         std::fs::remove_file(path).unwrap();
     }
+}
+
+#[test]
+fn each_crate_has_its_own_pass_and_failure() {
+    let fixture = Fixture::new("crates");
+    let results = fixture.start_run();
+    let mut crates = Selected::every(results.graph());
+    crates.retain(|one| one.package.is_some());
+    for selected in &crates {
+        pass(&results, selected);
+    }
+    let core = crates.iter().find(|one| one.name() == "unit-belay-core");
+    record(&fixture.start_run(), core.unwrap(), "a b", Some("a"));
+    fixture.write_to("docs/guides/drain.md", "edited");
+
+    let results = fixture.start_run();
+    crates.retain(|one| !results.has_passed(one));
+    let repeated: Vec<_> = crates.iter().map(Selected::name).collect();
+    assert_eq!(repeated, ["unit-belay", "unit-belay-core"]);
+    assert!(results.failure("unit-belay").is_none());
+    assert!(results.failure("unit-belay-core").is_some());
 }
 
 #[test]

@@ -19,15 +19,13 @@ fn select(line: &str) -> Result<Vec<Selected>, String> {
     ));
     let selected = cli.selection.select(&Results::open(&directory).unwrap());
     std::fs::remove_dir_all(directory).unwrap();
-    selected.map_err(|error| error.to_string())
+    selected
+        .map(|selection| selection.selected)
+        .map_err(|error| error.to_string())
 }
 
 fn names(line: &str) -> Vec<&'static str> {
-    select(line)
-        .unwrap()
-        .iter()
-        .map(|selected| selected.stage.name)
-        .collect()
+    stage_names(&select(line).unwrap())
 }
 
 #[test]
@@ -71,6 +69,7 @@ fn only_the_release_run_builds_kubernetes_for_suites_that_do_not_require_it() {
         ("faults --filter a", &[][..]),
         ("faults --all", &[Need::NewestKubernetes]),
         ("e2e --all", &[]),
+        ("chart --all", &[]),
         ("execute --all", &[Need::NewestKubernetes, Need::Karpenter]),
         ("requests", &[Need::NewestKubernetes]),
         ("oldest-kubernetes --all", &[Need::OldestKubernetes]),
@@ -109,4 +108,89 @@ fn commands_of_ci_reuse_no_pass() {
         let cli = Cli::parse_from(["test"].into_iter().chain(line.split_whitespace()));
         assert_eq!(cli.selection.reuses_passes(), expected, "{line}");
     }
+}
+
+#[test]
+fn changed_runs_only_quick_stages_and_suggests_the_affected_suites() {
+    struct Case {
+        line: &'static str,
+        file: &'static str,
+        runs: &'static str,
+        suggests: &'static [&'static str],
+        omits: &'static [&'static str],
+    }
+    let graph = Graph::read().unwrap();
+    for case in [
+        Case {
+            line: "--changed",
+            file: "crates/drain/src/run.rs",
+            runs: "format lint unit",
+            suggests: &["drain", "recovery"],
+            omits: &["e2e", "image", "doc"],
+        },
+        Case {
+            line: "--changed",
+            file: "crates/decide/src/cost/cluster.rs",
+            runs: "format lint unit",
+            suggests: &["e2e", "faults", "chart", "cost"],
+            omits: &["certificates", "book"],
+        },
+        Case {
+            line: "--changed",
+            file: "docs/guides/drain.md",
+            runs: "unit chart-docs",
+            suggests: &["book"],
+            omits: &["chart", "chart-docs", "drain"],
+        },
+        Case {
+            line: "--changed",
+            file: "charts/belay/values.yaml",
+            runs: "format lint unit chart chart-docs",
+            suggests: &["chart-live", "chart-keys", "e2e"],
+            omits: &["chart", "oracles"],
+        },
+        Case {
+            line: "--changed",
+            file: "Cargo.lock",
+            runs: "format lint unit",
+            suggests: &["e2e", "deny"],
+            omits: &["image"],
+        },
+        Case {
+            line: "--quick --changed",
+            file: "docs/guides/drain.md",
+            runs: "unit",
+            suggests: &["chart-docs"],
+            omits: &["unit"],
+        },
+        Case {
+            line: "--all --changed",
+            file: "crates/drain/src/run.rs",
+            runs: "format lint unit image drain-upgrades drain recovery oldest-kubernetes doc",
+            suggests: &[],
+            omits: &["drain", "e2e"],
+        },
+    ] {
+        let cli = Cli::parse_from(["test"].into_iter().chain(case.line.split_whitespace()));
+        let files = [case.file.to_owned()];
+        let Selection {
+            selected,
+            suggested,
+        } = cli.selection.for_changes(&graph, Some(&files));
+
+        let context = format!("{} for {} suggests {suggested:?}", case.line, case.file);
+        assert_eq!(stage_names(&selected).join(" "), case.runs, "{context}");
+        let is_suggested = |name| suggested.contains(name);
+        assert!(case.suggests.iter().all(is_suggested), "{context}");
+        assert!(!case.omits.iter().any(is_suggested), "{context}");
+    }
+}
+
+#[test]
+fn unknown_base_treats_every_file_as_changed() {
+    assert_eq!(
+        names("--changed no-such-branch"),
+        ["format", "lint", "unit", "chart", "chart-docs"]
+    );
+    assert_eq!(names("--all --changed no-such-branch"), names("--all"));
 }

@@ -1,4 +1,7 @@
 use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::Value;
 
 use super::*;
 use crate::workspace;
@@ -89,5 +92,54 @@ fn no_two_stages_have_the_same_prefix() {
         for prefix in suite.prefixes {
             assert!(seen.insert((suite.binary, prefix)), "{prefix}");
         }
+    }
+}
+
+/// Returns the steps of a job in the workflow that a release runs.
+fn workflow_steps(job: &str) -> Vec<Value> {
+    let path = workspace::root_dir().join(".github/workflows/ci.yml");
+    let workflow: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    workflow["jobs"][job]["steps"].as_array().unwrap().clone()
+}
+
+#[test]
+fn workflow_installs_micromamba_before_the_stages_that_need_it() {
+    for (job, runs) in [
+        ("default", &[Run::Default]),
+        ("programs", &[Run::All]),
+        ("stage", &[Run::All]),
+    ] {
+        let has = |step: &Value, field: &str, text: &str| {
+            step[field].as_str().unwrap_or_default().contains(text)
+        };
+        let is_installed = workflow_steps(job)
+            .iter()
+            .take_while(|step| !has(step, "run", "cargo xtask"))
+            .any(|step| has(step, "uses", "setup-micromamba") && step["if"].is_null());
+        let is_needed = stages_of(runs).any(Stage::needs_micromamba);
+        assert_eq!(is_installed, is_needed, "{job}");
+    }
+}
+
+#[test]
+fn workflow_runs_exactly_the_stages_that_need_root_as_root() {
+    // The functions print the command instead of running it.
+    const STAND_INS: &str = r#"sudo() { echo "root $*"; }; cargo() { echo "user cargo $*"; }"#;
+    let steps = workflow_steps("stage");
+    let step = steps.iter().find(|step| step["name"] == "Run the stage");
+    let step = step.unwrap();
+    assert!(step["if"].is_null());
+    let script = format!("{STAND_INS}\n{}", step["run"].as_str().unwrap());
+
+    for stage in STAGES {
+        let output = Command::new("bash")
+            .args(["-ec", &script])
+            .envs([("RUN", "--all"), ("STAGE", stage.name)])
+            .output()
+            .unwrap();
+        let line = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(line.starts_with("root "), stage.needs_root, "{line}");
+        let command = format!(" cargo xtask test {} --all\n", stage.name);
+        assert!(line.ends_with(&command), "{}: {line}", stage.name);
     }
 }
