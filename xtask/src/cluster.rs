@@ -147,7 +147,20 @@ pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
         "--bin=xtask-cluster",
     ]);
     cargo.args(builds_belay.then_some("--bin=belay"));
-    // A newcomer waits for this build. Debug information and incremental state only make it slower.
+    // A newcomer waits for this build. Debug information, incremental state and the optimizations for tests only make
+    // it slower.
+    for package in [
+        "antlr4rust",
+        "asn1-rs",
+        "belay-decide",
+        "cel",
+        "rustls-pki-types",
+        "x509-parser",
+    ] {
+        cargo.arg(format!(
+            "--config=profile.dev.package.{package}.opt-level=0"
+        ));
+    }
     cargo
         .arg("--config=profile.dev.debug=false")
         .env("CARGO_INCREMENTAL", "0");

@@ -142,7 +142,7 @@ fn run_stages(
     ) {
         return Ok(());
     }
-    let Some(binaries) = Binaries::build(others.iter().map(|one| one.stage), runner)? else {
+    let Some(binaries) = Binaries::build(&others, runner)? else {
         return Ok(());
     };
     let steps = steps::for_stages(&others, &binaries)?;

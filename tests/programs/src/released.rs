@@ -103,6 +103,7 @@ impl Release {
             .current_dir(&source)
             .args([
                 "build",
+                "--package=belay",
                 "--bin=belay",
                 "--quiet",
                 "--locked",

@@ -558,12 +558,16 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         return Ok(path);
     }
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // A plain build shares its crates with the tests. Benchmarks measure the build that is shipped.
+    let selection: &[&str] = if cfg!(debug_assertions) {
+        &[]
+    } else {
+        &["--package=belay", "--profile=dist"]
+    };
     let output = Command::new(cargo)
         .current_dir(workspace())
-        // With `--package`, the build would not share its crates with the tests.
         .args(["build", "--quiet", "--bin", "belay"])
-        // Benchmarks measure the profile that is shipped.
-        .args((!cfg!(debug_assertions)).then_some("--profile=dist"))
+        .args(selection)
         .arg("--message-format=json-render-diagnostics")
         .output()
         .context("cannot run cargo")?;

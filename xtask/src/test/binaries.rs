@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, bail, ensure};
 
 use super::runner::Runner;
-use super::stages::{self, Stage, Suite, UNIT_TARGETS, Work};
+use super::selection::Selected;
+use super::stages::{self, Suite, UNIT_TARGETS};
 use super::times;
-use crate::workspace::{self, BELAY_BIN, Executable};
+use crate::workspace::{self, BELAY_BIN, Executable, Package};
 
 #[derive(Default)]
 pub(super) struct Binaries {
@@ -20,39 +21,26 @@ pub(super) struct Binaries {
 
 impl Binaries {
     /// Builds the binaries that the stages run. Returns `None` if the build fails, which the runner reports.
-    pub(super) fn build<'a>(
-        stages: impl Iterator<Item = &'a Stage>,
-        runner: &Runner,
-    ) -> anyhow::Result<Option<Self>> {
-        let mut targets = workspace::packages()?
-            .into_iter()
-            .flat_map(|package| package.tests);
+    pub(super) fn build(selected: &[&Selected], runner: &Runner) -> anyhow::Result<Option<Self>> {
+        let packages = workspace::packages()?;
+        let mut targets = packages.iter().flat_map(|package| &package.tests);
         if let Some(target) = targets.find(|target| !stages::runs_target(target)) {
             bail!("no stage runs the test target {target}; add it to xtask/src/test/stages.rs");
         }
-        let mut flags = BTreeSet::new();
-        for stage in stages {
-            match &stage.work {
-                Work::Unit => {
-                    flags.extend(["--lib", "--bins"].map(str::to_owned));
-                    flags.extend(UNIT_TARGETS.map(|name| format!("--test={name}")));
-                }
-                Work::Suite(suite) => {
-                    flags.insert(format!("--test={}", suite.binary));
-                }
-                _ => {}
-            }
-        }
+
+        let mut flags: BTreeSet<String> = selected
+            .iter()
+            .flat_map(|one| cargo_flags(one, &packages))
+            .collect();
         if flags.is_empty() {
             return Ok(Some(Self::default()));
         }
+        // Cargo builds the `belay` binary together with the root package's integration test.
+        flags.extend(["--package=belay", "--test=seeds"].map(str::to_owned));
+
         let cargo = || {
             let mut cargo = workspace::cargo();
-            // Selecting the whole workspace gives the dependencies the same features in every run, so they are compiled
-            // once. Cargo builds the `belay` binary together with the root package's integration test.
-            cargo
-                .args(["test", "--no-run", "--workspace", "--test=seeds"])
-                .args(&flags);
+            cargo.args(["test", "--no-run"]).args(&flags);
             cargo
         };
         if !runner.prepare(times::BUILD, &mut cargo()) {
@@ -130,6 +118,30 @@ impl Binaries {
     pub(super) fn environment(&self) -> Option<(&str, &Path)> {
         self.belay.as_deref().map(|belay| (BELAY_BIN, belay))
     }
+}
+
+/// Returns the flags with which `cargo test` builds a stage's test binaries.
+fn cargo_flags(selected: &Selected, packages: &[Package]) -> Vec<String> {
+    let mut flags = Vec::new();
+    if let Some(package) = &selected.package {
+        flags.push(format!("--package={}", package.name));
+        flags.extend(["--lib", "--bins"].map(str::to_owned));
+        for target in &package.tests {
+            if UNIT_TARGETS.contains(&target.as_str()) {
+                flags.push(format!("--test={target}"));
+            }
+        }
+    }
+
+    if let Some(suite) = selected.stage.suite() {
+        flags.push(format!("--test={}", suite.binary));
+        for package in packages {
+            if package.tests.iter().any(|target| target == suite.binary) {
+                flags.push(format!("--package={}", package.name));
+            }
+        }
+    }
+    flags
 }
 
 fn is_unit(test: &Executable) -> bool {

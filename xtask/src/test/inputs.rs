@@ -29,11 +29,12 @@ const QUICK_FILES: [&str; 11] = [
 /// The prefixes of the files that configure the build of every crate.
 const BUILD_FILES: [&str; 3] = [".cargo/", "Cargo.lock", "Cargo.toml"];
 
-/// Each crate that reads files outside its directory, and the prefixes of those files. The tests of `belay` and `xtask`
-/// check the whole repository, so they are not listed.
-const OUTSIDE_FILES: [(&str, &[&str]); 10] = [
-    ("belay-api", &["charts/belay/files/"]),
-    ("belay-cluster", &["charts/belay/files/"]),
+/// The files that `belay-api` includes, so they also affect its dependents.
+const CHART_FILES: &str = "charts/belay/files/";
+
+/// Each crate whose tests read other files outside its directory, and the prefixes of those files. The tests of `belay`
+/// read every file, and those of `xtask` every file that is not a page.
+const OUTSIDE_FILES: [(&str, &[&str]); 9] = [
     ("belay-decide", &["charts/belay/files/presets/"]),
     ("belay-e2e", &[CHARTS]),
     (
@@ -48,6 +49,7 @@ const OUTSIDE_FILES: [(&str, &[&str]); 10] = [
         "belay-webhook",
         &["crates/webhook-server/src/tests/", "tests/fixtures/"],
     ),
+    ("xtask", &["contributing/benchmarks.md"]),
 ];
 
 /// The directory of the end-to-end suites.
@@ -83,6 +85,8 @@ impl Graph {
             let module = top_module(&path.strip_prefix(&root)?.to_string_lossy()).to_owned();
             let source = std::fs::read_to_string(&path)
                 .with_context(|| format!("{} is unreadable", path.display()))?;
+            // The harness's paths would otherwise look like uses of the module `e2e`.
+            let source = source.replace("belay_e2e::", "");
             suite_modules.entry(module).or_default().push_str(&source);
         }
         Ok(Self {
@@ -103,11 +107,10 @@ impl Graph {
         package: Option<&Package>,
         files: impl Iterator<Item = &'a str>,
     ) -> Vec<&'a str> {
-        if let Some(package) = package {
-            return self.unit_test_inputs(package, files);
-        }
-        if matches!(stage.inputs, Inputs::Code) {
-            return files.filter(|file| !is_page(file)).collect();
+        match (stage.inputs, package) {
+            (Inputs::UnitTests, Some(package)) => return self.unit_test_inputs(package, files),
+            (Inputs::Code, _) => return files.filter(|file| !is_page(file)).collect(),
+            _ => {}
         }
 
         let mut known = BTreeMap::new();
@@ -128,16 +131,13 @@ impl Graph {
         package: &Package,
         files: impl Iterator<Item = &'a str>,
     ) -> Vec<&'a str> {
-        match package.name.as_str() {
-            BELAY => return files.collect(),
-            "xtask" => return files.filter(|file| !is_page(file)).collect(),
-            _ => {}
-        }
-
         let linked = self.linked_by_tests(package);
         let mut prefixes = BUILD_FILES.to_vec();
+        if linked.contains("belay-api") {
+            prefixes.push(CHART_FILES);
+        }
         for (name, outside_files) in OUTSIDE_FILES {
-            if linked.contains(name) {
+            if name == package.name {
                 prefixes.extend(outside_files);
             }
         }
@@ -148,9 +148,12 @@ impl Graph {
                     || (linked.contains(owner.name.as_str()) && !is_unit_test(file))
             })
         };
-        files
-            .filter(|file| has_prefix(file, &prefixes) || is_linked(file))
-            .collect()
+        let is_input = |file: &&str| match package.name.as_str() {
+            BELAY => true,
+            "xtask" if !is_page(file) => true,
+            _ => has_prefix(file, &prefixes) || is_linked(file),
+        };
+        files.filter(is_input).collect()
     }
 
     /// Returns the innermost package whose directory contains the file.
@@ -201,21 +204,20 @@ impl Graph {
         match change {
             Change::Quick => false,
             Change::File(file) => match stage.inputs {
-                Inputs::UnitTests | Inputs::Code => true,
-                Inputs::Crates => false,
                 Inputs::Files(prefixes) => has_prefix(file, prefixes),
                 Inputs::BelayWithout(_) => file.starts_with(CHARTS),
+                _ => false,
             },
             Change::SuiteModule(module) => stage
                 .suite()
                 .is_some_and(|suite| self.modules_of(suite).contains(module)),
             Change::Package(package) => {
                 let is_input = match stage.inputs {
-                    Inputs::UnitTests | Inputs::Code | Inputs::Crates => true,
-                    Inputs::Files(_) => false,
+                    Inputs::Crates => true,
                     Inputs::BelayWithout(unused) => {
                         self.dependencies(vec![BELAY], unused).contains(package)
                     }
+                    _ => false,
                 };
                 is_input
                     || stage
@@ -283,7 +285,7 @@ fn rust_files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
         let path = entry.with_context(unreadable)?.path();
         if path.is_dir() {
             files.extend(rust_files(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        } else if path.is_file() && path.extension().is_some_and(|extension| extension == "rs") {
             files.push(path);
         }
     }

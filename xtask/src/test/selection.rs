@@ -30,8 +30,8 @@ pub(super) struct SelectionArgs {
     /// passed with the same inputs.
     #[arg(long)]
     all: bool,
-    /// Run only the quick stages for the changes since this commit or branch, and print the affected suites. With --all,
-    /// run those too. It does not repeat a stage that has passed with the same inputs.
+    /// Run only the quick stages for the changes since this commit or branch, and print the affected suites. With --all
+    /// or --extended, run each of their stages that is affected. It does not repeat a stage that has passed with the same inputs.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "stages")]
     changed: Option<String>,
     /// Run only the tests that have failed and have not passed since.

@@ -87,6 +87,7 @@ fn files_select_the_stages_that_use_them() {
             "karpenter execute upgrade",
             "page chart oracles",
         ),
+        ("tests/suites/e2e/edges.rs", "e2e", "page plan"),
         ("tests/suites/page/contrast.js", "page", "e2e plan chart"),
         (
             ".github/workflows/ci.yml deny.toml",
@@ -180,7 +181,11 @@ fn file_affects_the_unit_tests_of_its_crate_and_of_the_dependents() {
         },
         Case {
             file: "docs/examples/upgrade-cluster.yaml",
-            crates: "belay belay-cleanup belay-drain belay-inspect xtask",
+            crates: "belay belay-inspect xtask",
+        },
+        Case {
+            file: "contributing/benchmarks.md",
+            crates: "belay xtask",
         },
     ] {
         let selected = affected_by(&graph, file);
@@ -208,7 +213,7 @@ fn files_named_in(source: &Path) -> Vec<PathBuf> {
         let fixed = literal.split('{').next().unwrap();
         let base = if fixed.starts_with("../../") {
             source.parent().unwrap()
-        } else if is_test && has_prefix(fixed, &[CHARTS, "docs/", "tests/"]) {
+        } else if is_test && has_prefix(fixed, &[CHARTS, "contributing/", "docs/", "tests/"]) {
             &root
         } else {
             continue;
@@ -229,7 +234,7 @@ fn every_file_that_a_crate_names_is_an_input_of_its_unit_tests() {
     let graph = Graph::read().unwrap();
     let root = workspace::root_dir().canonicalize().unwrap();
     let mut count = 0;
-    // xtask's tests use the names of pages only as examples.
+    // These tests have the names of pages as examples.
     for package in graph.packages().iter().filter(|one| one.name != "xtask") {
         let sources = package.directory.join("src");
         if !sources.exists() {
