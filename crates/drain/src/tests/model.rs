@@ -12,6 +12,7 @@ mod pod;
 mod pulls;
 mod scheduler;
 mod watches;
+mod workloads;
 
 use std::collections::BTreeMap;
 
@@ -21,9 +22,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub(super) use self::api::error;
-use self::app::App;
+pub(super) use self::app::App;
 pub(super) use self::node::ModelNode;
-pub(super) use self::pod::ModelPod;
+pub(super) use self::pod::{ModelPod, Obstacle};
 use self::pulls::Images;
 use super::scenario::{Name, Scenario, Seconds};
 use super::trace::{Line, Trace};
@@ -171,6 +172,13 @@ impl Model {
         self.log(format!("node {name} is deleted"));
     }
 
+    pub(super) fn app(&self, name: &str) -> &App {
+        self.apps
+            .iter()
+            .find(|app| app.workload.name == name)
+            .unwrap()
+    }
+
     pub(super) fn app_mut(&mut self, name: &str) -> &mut App {
         self.apps
             .iter_mut()
@@ -180,6 +188,12 @@ impl Model {
 
     pub(super) fn pod(&self, uid: &str) -> Option<&ModelPod> {
         self.pods.iter().find(|pod| pod.uid == uid)
+    }
+
+    /// Returns whether the pod really serves requests. The API can still show it as ready after its node has stopped.
+    pub(super) fn serves(&self, pod: &ModelPod) -> bool {
+        let node = self.node(&pod.node);
+        pod.is_serving() && node.is_some_and(|node| node.kubelet.boot == pod.boot)
     }
 
     pub(super) fn pods_on(&self, node: &str) -> impl Iterator<Item = &ModelPod> {

@@ -6,6 +6,7 @@ mod endings;
 mod harm;
 mod jobs;
 mod load_balancers;
+mod outcomes;
 mod pre_pulls;
 mod returns;
 mod stops;
@@ -13,12 +14,14 @@ mod stops;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use anyhow::ensure;
 use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
 use serde_json::Value;
 
+use self::outcomes::Outcomes;
 use super::flags::Flags;
 use super::model::{Model, ModelNode, ModelPod};
-use super::scenario::{Name, Seconds};
+use super::scenario::{Defect, Maintenance, Name, Seconds};
 use super::workload::Workload;
 use crate::event::{Event, EventKind};
 use crate::node::PROGRESS_ANNOTATION;
@@ -49,8 +52,12 @@ struct Update {
     back_since: Option<Seconds>,
     was_uncordoned: bool,
     is_finished: bool,
-    /// Since when the node or one of its agents is not Ready.
+    /// Since when the node or one of its agents is not Ready, or the node has a failing condition.
     unhealthy_since: Option<Seconds>,
+    /// The condition that the node had before the command.
+    old_defect: Option<Defect>,
+    /// Since when a pod's status has shown that the node is broken.
+    failing_since: Option<Seconds>,
 }
 
 /// What has happened to a node since its cordon.
@@ -77,6 +84,8 @@ struct Attempt {
     terminated: BTreeSet<String>,
     /// The nodes that it has written to.
     patched: BTreeSet<String>,
+    /// The nodes for which the latest `--until` has succeeded.
+    cleared: BTreeSet<String>,
     /// The nodes that are finished or skipped.
     passed: BTreeSet<String>,
     /// The UIDs of the pods that it has detached.
@@ -104,10 +113,9 @@ pub(super) struct Referee {
     disturbed_at: Seconds,
     /// The UIDs of the tasks whose exit the watch has delivered.
     exited_pods: BTreeSet<String>,
-    /// When each workload last lost a ready pod other than by an eviction.
-    setbacks: BTreeMap<Name, Seconds>,
-    /// The UIDs and the workloads of the pods that were ready a second ago, and have not been evicted.
-    serving: Vec<(String, Name)>,
+    outcomes: Outcomes,
+    /// When the defect of each node ends that a command has caused, and that Belay can detect without a workload.
+    bad_updates: BTreeMap<String, Seconds>,
 }
 
 /// Keeps the time since which a condition has been true.
@@ -136,6 +144,12 @@ impl Referee {
                 .filter(|node| node.annotation(PROGRESS_ANNOTATION).is_some());
             self.inherited = recorded.map(|node| node.name.clone()).collect();
             self.updates.clear();
+            self.bad_updates.clear();
+            self.outcomes.debts.clear();
+        }
+        // Only a run with `--exec` records its progress.
+        if flags.exec.is_none() {
+            self.outcomes.debts.clear();
         }
 
         self.flags = flags.clone();
@@ -186,6 +200,14 @@ impl Referee {
         self.disturbed_at = model.now;
     }
 
+    pub(super) fn note_until(&mut self, node: &str, has_failed: bool) {
+        if has_failed {
+            self.attempt.cleared.remove(node);
+        } else {
+            self.attempt.cleared.insert(node.to_owned());
+        }
+    }
+
     pub(super) fn note_stop(&mut self, model: &Model) {
         self.attempt.stopped_at.get_or_insert(model.now);
     }
@@ -212,8 +234,9 @@ impl Referee {
         self.follow_updates(model);
         self.follow_traffic(model);
         self.follow_stranded_pods(model);
-        self.follow_setbacks(model);
+        self.follow_failing_pods(model);
         self.follow_applications(model);
+        self.check_availability(model)?;
         if !self.is_running {
             return Ok(());
         }
@@ -260,6 +283,16 @@ impl Referee {
         if pod.deleted_at.is_some() || !model.budget_allows(pod) {
             return Ok(());
         }
+        ensure!(
+            !self.flags.until || self.attempt.cleared.contains(&pod.node),
+            "{} is evicted before --until has succeeded for its node",
+            pod.name
+        );
+        if self.outcomes.depends_on(pod, model) {
+            let action = format!("the outage of {} starts", pod.workload.name);
+            self.check_updates_are_healthy(&action, model)?;
+            self.check_image_is_available(pod, model)?;
+        }
         if pod.workload.is_pinned && self.flags.exec.is_some() && is_known_to_serve(pod, model.now)
         {
             let action = format!("the pinned pod {} leaves", pod.name);
@@ -268,13 +301,14 @@ impl Referee {
         }
         self.check_overlap_keeps_spread(pod, model)?;
         self.check_images_are_awaited(pod, model)?;
-        self.check_harm_is_accepted(pod, model)
+        self.check_pod_may_be_evicted(pod)
     }
 
     fn check_command(&mut self, name: &str, model: &Model) -> anyhow::Result<()> {
         let action = format!("the command for {name} starts");
         self.check_updates_are_healthy(&action, model)?;
         self.check_traffic_has_left(name, &action, model)?;
+        self.check_bad_update_is_contained(name, model)?;
         self.check_command_is_due(name, model)?;
         if let Some(node) = model.node(name) {
             self.check_control_plane_is_complete(node, model)?;
@@ -282,6 +316,25 @@ impl Referee {
         }
 
         self.note_update(name, model);
+        if self.flags.exec.is_some_and(Maintenance::stops_pods) {
+            for pod in model.pods_on(name) {
+                self.note_removal(pod, model);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a request directly before the API server performs it.
+    pub(super) fn check_arrival(&mut self, request: &Request, model: &Model) -> anyhow::Result<()> {
+        if let Request::Evict(pod) = request
+            && let Some(pod) = model.pod(&pod.uid)
+            && model.budget_allows(pod)
+        {
+            if pod.is_serving() {
+                self.check_peers_have_recovered(pod, model)?;
+            }
+            self.note_removal(pod, model);
+        }
         Ok(())
     }
 
@@ -297,12 +350,7 @@ impl Referee {
                 self.attempt.detached.insert(pod.uid.clone());
             }
             Request::Evict(pod) => {
-                let was_serving = self.serving.iter().any(|(uid, _)| *uid == pod.uid);
-                self.serving.retain(|(uid, _)| *uid != pod.uid);
                 let pod = model.pod(&pod.uid).unwrap();
-                if was_serving {
-                    self.check_peers_have_recovered(pod, model)?;
-                }
                 if pod.workload.is_pinned
                     && let Some(cordon) = self.cordons.get_mut(&pod.node)
                 {
@@ -349,6 +397,9 @@ impl Referee {
     pub(super) fn check_exit(&self, outcome: &Outcome, model: &Model) -> anyhow::Result<()> {
         if self.attempt.signal == Some(Signal::Abort) {
             return Ok(());
+        }
+        if outcome.result.is_ok() {
+            self.check_workloads_have_recovered(model)?;
         }
         self.check_bad_update_is_reported(outcome, model)?;
         self.check_failed_nodes_are_cordoned(model)?;

@@ -27,6 +27,7 @@ pub(super) struct Scenario {
     pub(super) reruns: Vec<Flags>,
     pub(super) pause_after_refusal: Seconds,
     pub(super) incidents: Vec<Incident>,
+    pub(super) is_compared_with_forecast: bool,
 }
 
 /// What the command of `--exec` does.
@@ -55,7 +56,65 @@ impl Maintenance {
         down_for: 80,
         returns_after: 78,
     };
+
+    pub(super) fn stops_pods(self) -> bool {
+        matches!(self, Self::Reboot { .. } | Self::DeleteNode { .. })
+    }
+
+    /// Returns the time from the start of the command until it has ended, and the kubelet runs.
+    pub(super) fn duration(self) -> Seconds {
+        match self {
+            Self::Sleep(seconds) => seconds,
+            Self::Reboot {
+                down_for,
+                returns_after,
+            } => down_for.max(returns_after),
+            Self::RestartKubelet => 8,
+            Self::DeleteNode { .. } => 5,
+        }
+    }
 }
+
+/// How a node that is Ready can be broken. Its agents are not affected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    /// The node has the condition `NetworkUnavailable`, and no new pod gets a sandbox.
+    NoNetwork,
+    /// The node has the condition `DiskPressure`, and its kubelet rejects a pod that bypasses the scheduler.
+    DiskPressure,
+    /// No new pod gets a sandbox, and the Node does not show that.
+    NoSandbox,
+    /// Each new container crashes.
+    Crashes,
+}
+
+impl Defect {
+    pub(super) const ALL: [Self; 4] = [
+        Self::NoNetwork,
+        Self::DiskPressure,
+        Self::NoSandbox,
+        Self::Crashes,
+    ];
+
+    /// Returns the Node's condition, and the taint that Kubernetes derives from it.
+    pub(super) fn condition(self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Self::NoNetwork => Some((
+                "NetworkUnavailable",
+                "node.kubernetes.io/network-unavailable",
+            )),
+            Self::DiskPressure => Some(("DiskPressure", "node.kubernetes.io/disk-pressure")),
+            Self::NoSandbox | Self::Crashes => None,
+        }
+    }
+
+    pub(super) fn prevents_sandboxes(self) -> bool {
+        matches!(self, Self::NoNetwork | Self::NoSandbox)
+    }
+}
+
+/// The name under which [`Fault::SetPulls`] decides what happens to the test pods.
+pub(super) const TEST_POD: Name = "test-pod";
 
 /// What happens to the pulls of an image. Only the first two also affect the workload's own pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +170,25 @@ pub(super) enum Fault {
         workload: Name,
         seconds: Seconds,
     },
+    /// Each container of the workload that starts in this time crashes.
+    CrashContainers {
+        workload: Name,
+        seconds: Seconds,
+    },
+    /// Admission rejects the workload's new pods.
+    RejectPods {
+        workload: Name,
+        seconds: Seconds,
+    },
+    Scale {
+        workload: Name,
+        replicas: usize,
+    },
+    /// The containers of a broken revision crash on every node.
+    RollOut {
+        workload: Name,
+        is_broken: bool,
+    },
     CloseBudget {
         workload: Name,
         seconds: Seconds,
@@ -127,6 +205,16 @@ pub(super) enum Fault {
     },
     BreakAgents {
         node: Name,
+        seconds: Seconds,
+    },
+    BreakNode {
+        node: Name,
+        defect: Defect,
+        seconds: Seconds,
+    },
+    /// Each further `--exec` breaks its node for this time.
+    BreakUpdate {
+        defect: Defect,
         seconds: Seconds,
     },
     DeleteNode(Name),
@@ -164,6 +252,14 @@ pub(super) enum Fault {
 }
 
 impl Fault {
+    /// Another client cordons or uncordons the node.
+    pub(super) fn set_cordon(node: Name, is_cordoned: bool) -> Self {
+        Self::PatchNode {
+            node,
+            patch: serde_json::json!({"spec": {"unschedulable": is_cordoned}}),
+        }
+    }
+
     pub(super) fn when(self, trigger: Trigger) -> Incident {
         Incident {
             trigger,

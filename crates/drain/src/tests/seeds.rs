@@ -157,7 +157,7 @@ fn run(seed: u64) -> Report {
     let mut report = simulate(&scenario);
 
     if report.violation.is_none()
-        && let Some(attempt) = needless_stop(&scenario, &report.exit_codes)
+        && let Some(attempt) = needless_stop(&scenario, &report)
     {
         let mut exits = report
             .trace

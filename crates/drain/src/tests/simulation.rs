@@ -1,6 +1,7 @@
 //! Runs the machine against the model, as `belay drain` runs it against a cluster.
 
 mod commands;
+mod comparison;
 mod faults;
 mod network;
 
@@ -41,6 +42,8 @@ pub(super) struct Report {
     pub(super) exit_codes: Vec<u8>,
     /// The latest summary, as `-o json` prints it.
     pub(super) summary: Value,
+    /// The flags do not accept the findings of the cluster, even without a fault.
+    pub(super) is_refused: bool,
     pub(super) trace: Trace,
     pub(super) violation: Option<String>,
 }
@@ -57,6 +60,7 @@ struct Simulation {
     /// What each node is shown to wait for.
     waits: BTreeMap<String, Vec<WaitMessage>>,
     exit_codes: Vec<u8>,
+    is_refused: bool,
     summary: Value,
 }
 
@@ -71,6 +75,7 @@ pub(super) fn simulate(scenario: &Scenario) -> Report {
         is_running: false,
         waits: BTreeMap::new(),
         exit_codes: Vec::new(),
+        is_refused: false,
         summary: Value::Null,
     };
 
@@ -79,6 +84,7 @@ pub(super) fn simulate(scenario: &Scenario) -> Report {
     let result = result.unwrap_or_else(|_| Err(anyhow!("the simulation panicked")));
     Report {
         exit_codes: simulation.exit_codes,
+        is_refused: simulation.is_refused,
         summary: simulation.summary,
         trace: simulation.model.trace,
         violation: result.err().map(|error| error.to_string()),
@@ -87,9 +93,24 @@ pub(super) fn simulate(scenario: &Scenario) -> Report {
 
 impl Simulation {
     fn run(&mut self, scenario: &Scenario) -> anyhow::Result<()> {
+        let forecast = scenario
+            .is_compared_with_forecast
+            .then(|| self.model.forecast_run(&self.flags))
+            .transpose()?;
+        let is_acceptable = self.build_proposal().is_ok_and(|proposal| {
+            let consent = &proposal.options.consent;
+            consent.obstacles(&proposal.plan.forecast).is_empty() && proposal.blocked.is_empty()
+        });
+        self.is_refused = !is_acceptable;
+
         self.inject_faults();
         self.wait(scenario.starts_at)?;
         self.attempt()?;
+        if let Some(forecast) = forecast
+            && self.exit_codes == [0]
+        {
+            self.compare_with(&forecast)?;
+        }
 
         for flags in &scenario.reruns {
             match self.exit_codes.last() {

@@ -48,6 +48,7 @@ pub(super) struct Workload {
     pub(super) has_volume: bool,
     pub(super) millicores: u32,
     pub(super) startup: Seconds,
+    pub(super) min_ready_seconds: Seconds,
     pub(super) shutdown: Seconds,
     /// When the containers exit with 0.
     pub(super) runtime: Seconds,
@@ -73,6 +74,7 @@ impl Workload {
             has_volume: false,
             millicores: 10,
             startup: 10,
+            min_ready_seconds: 0,
             shutdown: 2,
             runtime: FOREVER,
             min_available: None,
@@ -166,10 +168,6 @@ impl Workload {
             exposure: Some(exposure),
             ..self
         }
-    }
-
-    pub(super) fn replicas(&self) -> usize {
-        self.nodes.len()
     }
 
     pub(super) fn is_agent(&self) -> bool {

@@ -44,7 +44,7 @@ impl Model {
             Request::GetVolumeName { claim, .. } => Reply::VolumeName(Some(claim.clone())),
             Request::GetDaemonSet(workload) => {
                 let (_, name) = workload.path().split_once('/').unwrap();
-                Reply::DaemonSet(Some(parse(&self.app_mut(name).objects["DaemonSet"])))
+                Reply::DaemonSet(Some(parse(&self.app(name).objects["DaemonSet"][0])))
             }
             Request::GetOutlook { .. } => Reply::Outlook(Outlook::default()),
             Request::GetJobFailure(_) => Reply::JobFailure(false),
@@ -121,11 +121,7 @@ impl Model {
         if pod.stage < Stage::Running || !pod.is_active() {
             return true;
         }
-        let app = self
-            .apps
-            .iter()
-            .find(|app| app.workload.name == pod.workload.name);
-        let counts = app.unwrap().count(&self.pods, self.now);
+        let counts = self.app(pod.workload.name).count(&self.pods, self.now);
         counts.healthy - usize::from(pod.is_ready) >= counts.min_available.unwrap_or(0)
     }
 

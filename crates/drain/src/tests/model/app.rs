@@ -10,27 +10,43 @@ use super::{ModelPod, timestamp};
 use crate::tests::scenario::Seconds;
 use crate::tests::workload::{Exposure, Kind, NAMESPACE, Strategy, Workload};
 
-pub(super) const TEMPLATE_HASH: &str = "5d4f8";
-
 /// What the statuses of the objects depend on.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Counts {
+    replicas: usize,
+    revisions: Vec<Revision>,
+    is_rejected: bool,
     owned: usize,
+    updated: usize,
+    ready: usize,
     available: usize,
     /// A budget also counts the detached pods.
     pub(super) healthy: usize,
     pub(super) min_available: Option<usize>,
 }
 
+/// A version of the pod template.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Revision {
+    /// The replica count of a Deployment's ReplicaSet.
+    pub(super) replicas: usize,
+    is_broken: bool,
+}
+
 pub(crate) struct App {
     pub(crate) workload: Rc<Workload>,
+    pub(crate) replicas: usize,
+    /// The last one is the current template.
+    pub(crate) revisions: Vec<Revision>,
+    pub(crate) crashes_until: Seconds,
+    pub(crate) rejected_until: Seconds,
     pub(crate) starts_blocked_until: Seconds,
     pub(crate) probes_fail_until: Seconds,
     pub(crate) budget_closed_until: Seconds,
     /// The counts that `objects` show.
     pub(super) counts: Option<Counts>,
-    /// The JSON of each kind.
-    pub(super) objects: BTreeMap<&'static str, String>,
+    /// The JSON of the objects of each kind.
+    pub(super) objects: BTreeMap<&'static str, Vec<String>>,
     created_at: Seconds,
     version: u64,
 }
@@ -49,8 +65,13 @@ pub(super) fn owners(kind: &str, name: &str) -> Value {
     json!([{"apiVersion": api_version(kind), "kind": kind, "name": name, "uid": name, "controller": true}])
 }
 
-pub(super) fn replica_set_name(workload: &Workload) -> String {
-    format!("{}-{TEMPLATE_HASH}", workload.name)
+pub(super) fn template_hash(revision: usize) -> String {
+    format!("5d4f8{}", "b".repeat(revision))
+}
+
+/// Returns the name of a ReplicaSet or a ControllerRevision.
+pub(super) fn revision_name(workload: &Workload, revision: usize) -> String {
+    format!("{}-{}", workload.name, template_hash(revision))
 }
 
 pub(super) fn grace_period(workload: &Workload) -> Seconds {
@@ -87,10 +108,22 @@ pub(super) fn pod_spec(workload: &Workload) -> Value {
     spec
 }
 
+fn revision_annotation(revision: usize) -> Value {
+    json!({"deployment.kubernetes.io/revision": (revision + 1).to_string()})
+}
+
 impl App {
     pub(super) fn new(workload: Rc<Workload>, now: Seconds) -> Self {
+        let replicas = workload.nodes.len();
         let mut app = Self {
             workload,
+            replicas,
+            revisions: vec![Revision {
+                replicas,
+                is_broken: false,
+            }],
+            crashes_until: now,
+            rejected_until: now,
             starts_blocked_until: 0,
             probes_fail_until: 0,
             budget_closed_until: 0,
@@ -111,76 +144,137 @@ impl App {
         app
     }
 
+    pub(crate) fn add_revision(&mut self, is_broken: bool) {
+        self.revisions.push(Revision {
+            replicas: 0,
+            is_broken,
+        });
+    }
+
+    pub(crate) fn current_revision(&self) -> usize {
+        self.revisions.len() - 1
+    }
+
+    /// Returns whether a container that starts now crashes on any node.
+    pub(crate) fn crashes(&self, revision: usize, now: Seconds) -> bool {
+        self.revisions[revision].is_broken || now < self.crashes_until
+    }
+
     pub(super) fn count(&self, pods: &[ModelPod], now: Seconds) -> Counts {
         let mut counts = Counts {
+            replicas: self.replicas,
+            revisions: self.revisions.clone(),
             min_available: self.workload.min_available,
             ..Counts::default()
         };
         if now < self.budget_closed_until {
-            counts.min_available = Some(self.workload.replicas());
+            counts.min_available = Some(self.replicas);
         }
 
         for pod in pods {
-            if Rc::ptr_eq(&pod.workload, &self.workload) && pod.is_active() {
-                counts.owned += usize::from(!pod.is_detached);
-                counts.available += usize::from(!pod.is_detached && pod.is_ready);
-                counts.healthy += usize::from(pod.is_ready);
+            if !Rc::ptr_eq(&pod.workload, &self.workload) || !pod.is_active() {
+                continue;
+            }
+            counts.healthy += usize::from(pod.is_ready);
+            if !pod.is_detached {
+                counts.owned += 1;
+                counts.updated += usize::from(pod.revision == self.current_revision());
+                counts.ready += usize::from(pod.is_ready);
+                counts.available += usize::from(pod.is_available(now));
             }
         }
+        counts.is_rejected = now < self.rejected_until && counts.owned < self.replicas;
         counts
     }
 
     pub(super) fn render(&mut self, counts: Counts) {
-        self.counts = Some(counts);
         self.version += 1;
-        self.render_budget(counts);
+        self.render_budget(&counts);
+        match self.workload.kind {
+            Kind::Deployment => self.render_deployment(&counts),
+            Kind::StatefulSet => self.render_stateful_set(&counts),
+            Kind::DaemonSet => self.store("DaemonSet", &self.controller(&counts)),
+            Kind::StaticPod | Kind::Job | Kind::BarePod => {}
+        }
+        self.counts = Some(counts);
+    }
 
-        let kind = match self.workload.kind {
-            Kind::Deployment => "Deployment",
-            Kind::StatefulSet => "StatefulSet",
-            Kind::DaemonSet => "DaemonSet",
-            Kind::StaticPod | Kind::Job | Kind::BarePod => return,
-        };
+    /// Returns the fields that all controllers have.
+    fn controller(&self, counts: &Counts) -> Value {
         let labels = json!({"app": self.workload.name});
         let mut object = self.object(json!({
-            "replicas": self.workload.replicas(),
+            "replicas": self.replicas,
+            "minReadySeconds": self.workload.min_ready_seconds,
             "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}},
         }));
-        object["spec"]["template"]["spec"] = pod_spec(&self.workload);
-        if self.workload.strategy == Strategy::Recreate {
-            object["spec"]["strategy"] = json!({"type": "Recreate"});
-        }
-        object["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"});
+        object["spec"]["template"] = self.template(self.current_revision());
         object["status"] = json!({
             "observedGeneration": 1,
             "replicas": counts.owned,
-            "updatedReplicas": counts.owned,
-            "readyReplicas": counts.available,
+            "updatedReplicas": counts.updated,
+            "readyReplicas": counts.ready,
             "availableReplicas": counts.available,
         });
-        self.store(kind, &object);
-
-        if self.workload.kind == Kind::Deployment {
-            self.render_replica_set(object);
-        }
+        object
     }
 
-    fn render_replica_set(&mut self, deployment: Value) {
-        let name = replica_set_name(&self.workload);
-        let labels = json!({"app": self.workload.name, "pod-template-hash": TEMPLATE_HASH});
+    fn template(&self, revision: usize) -> Value {
+        let mut spec = pod_spec(&self.workload);
+        if revision > 0 {
+            spec["containers"][0]["args"] = json!([format!("--revision={revision}")]);
+        }
+        json!({"metadata": {"labels": {"app": self.workload.name}}, "spec": spec})
+    }
 
-        let mut set = deployment;
+    fn render_stateful_set(&mut self, counts: &Counts) {
+        let update = self.current_revision();
+        let is_rolling = counts.updated < counts.owned;
+        let current = update - usize::from(is_rolling);
+
+        let mut set = self.controller(counts);
+        set["status"]["currentRevision"] = json!(revision_name(&self.workload, current));
+        set["status"]["updateRevision"] = json!(revision_name(&self.workload, update));
+        self.store("StatefulSet", &set);
+    }
+
+    fn render_deployment(&mut self, counts: &Counts) {
+        let mut deployment = self.controller(counts);
+        if self.workload.strategy == Strategy::Recreate {
+            deployment["spec"]["strategy"] = json!({"type": "Recreate"});
+        }
+        deployment["metadata"]["annotations"] = revision_annotation(self.current_revision());
+        self.store("Deployment", &deployment);
+
+        let sets = (0..self.revisions.len())
+            .map(|revision| self.replica_set(revision, counts).to_string())
+            .collect();
+        self.objects.insert("ReplicaSet", sets);
+    }
+
+    fn replica_set(&self, revision: usize, counts: &Counts) -> Value {
+        let name = revision_name(&self.workload, revision);
+        let labels =
+            json!({"app": self.workload.name, "pod-template-hash": template_hash(revision)});
+
+        let mut set = self.controller(counts);
         set["metadata"]["name"] = json!(name);
         set["metadata"]["uid"] = json!(name);
         set["metadata"]["ownerReferences"] = owners("Deployment", self.workload.name);
+        set["metadata"]["annotations"] = revision_annotation(revision);
         set["metadata"]["labels"] = labels.clone();
+        set["spec"]["replicas"] = json!(self.revisions[revision].replicas);
         set["spec"]["selector"]["matchLabels"] = labels.clone();
+        set["spec"]["template"] = self.template(revision);
         set["spec"]["template"]["metadata"]["labels"] = labels;
-        self.store("ReplicaSet", &set);
+        if counts.is_rejected {
+            set["status"]["conditions"] = json!([
+                {"type": "ReplicaFailure", "status": "True", "message": "a webhook does not respond"},
+            ]);
+        }
+        set
     }
 
-    fn render_budget(&mut self, counts: Counts) {
+    fn render_budget(&mut self, counts: &Counts) {
         let Some(min_available) = counts.min_available else {
             self.objects.remove("PodDisruptionBudget");
             return;
@@ -255,6 +349,6 @@ impl App {
     }
 
     fn store(&mut self, kind: &'static str, object: &Value) {
-        self.objects.insert(kind, object.to_string());
+        self.objects.insert(kind, vec![object.to_string()]);
     }
 }

@@ -1,12 +1,15 @@
 //! Runs the real forecast on the model's objects.
 
+use belay_forecast::{Drain, EvictionClient, Forecast, Query};
 use belay_inspect::drain_plan::{self, DrainPlan, DrainQuery};
+use belay_inspect::forecast::ForecastInput;
 use belay_inspect::forecast::installation::Installation;
 use belay_objects::{Kind, RelatedKind};
 use belay_snapshot::{Cluster, ForecastHeader, Header, List, Lists};
 
 use super::app::api_version;
 use super::{Model, timestamp};
+use crate::tests::flags::Flags;
 
 const WORKLOAD_KINDS: [&str; 9] = [
     "DaemonSet",
@@ -31,6 +34,32 @@ impl Model {
             plan.forecast.warnings
         );
         Ok(plan)
+    }
+
+    /// Returns the result of `belay forecast --evictor belay` for a command line.
+    pub(crate) fn forecast_run(&self, flags: &Flags) -> anyhow::Result<Forecast> {
+        let client = EvictionClient::standalone();
+        let cluster = self.snapshot();
+        let installation = Installation::find(&cluster, None, "belay")?;
+        let ForecastInput { input, facts } =
+            ForecastInput::from_cluster(cluster, installation, Some(client), None)?;
+
+        let query = flags.options().query;
+        let drain = Query::Drain(Drain {
+            nodes: query.nodes,
+            client,
+            parallel: query.parallel,
+            pod_selector: query.pod_selector,
+            maintenance_seconds: flags.exec.map(|exec| exec.duration() as u64),
+            ..Drain::default()
+        });
+        Ok(belay_forecast::forecast(
+            input.builder,
+            input.now,
+            input.options,
+            facts,
+            &drain,
+        )?)
     }
 
     fn snapshot(&self) -> Cluster {

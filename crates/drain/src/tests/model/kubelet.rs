@@ -2,14 +2,19 @@
 
 use super::app::App;
 use super::node::Readiness;
-use super::pod::Stage;
+use super::pod::{Obstacle, Stage};
+use super::pulls::Images;
 use super::{Model, ModelNode, ModelPod};
-use crate::tests::scenario::Seconds;
+use crate::tests::scenario::{Defect, Pulls, Seconds};
 
 const LEASE_INTERVAL: Seconds = 10;
 
 /// The time from the exit of a pod's containers to its terminal phase.
 const PHASE_DELAY: Seconds = 4;
+
+/// How long a container runs before it crashes, and how long the kubelet waits before it starts that one again.
+const CRASH_DELAY: Seconds = 2;
+const CRASH_BACKOFF: Seconds = 15;
 
 /// The true state of a node.
 #[derive(Default)]
@@ -21,6 +26,19 @@ pub(crate) struct Kubelet {
     pub(crate) boot: u32,
     pub(crate) fails_until: Seconds,
     pub(crate) agents_fail_until: Seconds,
+    /// A defect, and when it ends.
+    defect: Option<(Defect, Seconds)>,
+}
+
+impl Kubelet {
+    pub(crate) fn defect(&self, now: Seconds) -> Option<Defect> {
+        let (defect, ends_at) = self.defect?;
+        (now < ends_at).then_some(defect)
+    }
+
+    pub(super) fn creates_sandboxes(&self, now: Seconds) -> bool {
+        !self.defect(now).is_some_and(Defect::prevents_sandboxes)
+    }
 }
 
 impl Model {
@@ -46,6 +64,11 @@ impl Model {
         self.update_node(name, |node| node.kubelet.boot += 1);
     }
 
+    pub(crate) fn break_node(&mut self, name: &str, defect: Defect, seconds: Seconds) {
+        let ends_at = self.now + seconds;
+        self.update_node(name, |node| node.kubelet.defect = Some((defect, ends_at)));
+    }
+
     pub(super) fn run_kubelets(&mut self) {
         let now = self.now;
         let mut started = Vec::new();
@@ -67,19 +90,24 @@ impl Model {
             if now < node.kubelet.reports_pods_at {
                 continue;
             }
-            match pod.deleted_at {
-                Some(time) if now >= time + pod.workload.shutdown => stopped.push(pod.uid.clone()),
-                Some(_) => {}
-                None if pod.stage == Stage::Scheduled
-                    && !self.images.pull(&node.name, pod.workload.name, now) => {}
-                None => {
-                    let app = self
-                        .apps
-                        .iter()
-                        .find(|app| app.workload.name == pod.workload.name);
-                    report_pod(pod, app.unwrap(), &node.kubelet, now);
+            if let Some(deleted_at) = pod.deleted_at {
+                if now >= deleted_at + pod.workload.shutdown {
+                    stopped.push(pod.uid.clone());
+                }
+                continue;
+            }
+
+            if pod.stage == Stage::Scheduled {
+                pod.set_obstacle(prepare_pod(pod, node, &mut self.images, now));
+                if pod.obstacle.is_some() {
+                    continue;
                 }
             }
+            let app = self
+                .apps
+                .iter()
+                .find(|app| app.workload.name == pod.workload.name);
+            report_pod(pod, app.unwrap(), &node.kubelet, now);
         }
         self.remove_pods(|pod| stopped.contains(&pod.uid));
     }
@@ -99,12 +127,38 @@ fn report_node(node: &mut ModelNode, now: Seconds) {
         node.boot = node.kubelet.boot;
         node.rendered = None;
     }
+    let defect = node.kubelet.defect(now);
+    let reported_defect = defect.filter(|defect| defect.condition().is_some());
+    if node.reported_defect != reported_defect {
+        node.reported_defect = reported_defect;
+        node.rendered = None;
+    }
     let readiness = if now < node.kubelet.fails_until {
         Readiness::False
     } else {
         Readiness::True
     };
     node.set_readiness(readiness, now);
+}
+
+/// Creates the pod's sandbox, and pulls its image. Returns what keeps its containers from starting.
+fn prepare_pod(
+    pod: &ModelPod,
+    node: &ModelNode,
+    images: &mut Images,
+    now: Seconds,
+) -> Option<Obstacle> {
+    let image = pod.workload.name;
+    // An agent uses the node's network.
+    if !pod.workload.is_agent() && !node.kubelet.creates_sandboxes(now) {
+        Some(Obstacle::NoSandbox)
+    } else if images.pull(&node.name, image, now) {
+        None
+    } else if images.pulls.get(image) == Some(&Pulls::NotFound) {
+        Some(Obstacle::NoImage)
+    } else {
+        Some(Obstacle::Pulling)
+    }
 }
 
 fn report_pod(pod: &mut ModelPod, app: &App, kubelet: &Kubelet, now: Seconds) {
@@ -118,8 +172,18 @@ fn report_pod(pod: &mut ModelPod, app: &App, kubelet: &Kubelet, now: Seconds) {
         pod.set_ready(false, now);
         return;
     }
-    if pod.stage == Stage::Scheduled || pod.boot != kubelet.boot {
+
+    let is_restart_due = pod.is_crashing && now >= pod.started_at + CRASH_BACKOFF;
+    if pod.stage == Stage::Scheduled || pod.boot != kubelet.boot || is_restart_due {
         pod.start(now, kubelet.boot);
+        let is_broken_node = kubelet.defect(now) == Some(Defect::Crashes);
+        let is_restarted = !pod.workload.is_agent() && !pod.workload.is_task();
+        pod.is_crashing = is_restarted && (is_broken_node || app.crashes(pod.revision, now));
+    }
+    if pod.is_crashing && now >= pod.started_at + CRASH_DELAY {
+        pod.set_obstacle(Some(Obstacle::Crash));
+        pod.set_ready(false, now);
+        return;
     }
 
     let ready_at = (pod.started_at + pod.workload.startup).max(app.starts_blocked_until);

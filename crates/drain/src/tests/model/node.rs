@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::kubelet::Kubelet;
 use super::{Rendered, timestamp};
 use crate::node::Node;
-use crate::tests::scenario::Seconds;
+use crate::tests::scenario::{Defect, Seconds};
 
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
@@ -29,6 +29,10 @@ pub(crate) struct ModelNode {
     pub(crate) is_cordoned: bool,
     /// Since when the node has the label that excludes it from load balancers.
     pub(crate) excluded_at: Option<Seconds>,
+    /// When another client last patched the Node.
+    pub(crate) foreign_patch_at: Option<Seconds>,
+    /// The defect whose condition the kubelet has reported.
+    pub(crate) reported_defect: Option<Defect>,
     /// The boot ID that the kubelet has reported.
     pub(crate) boot: u32,
     pub(crate) renewed_at: Seconds,
@@ -57,6 +61,8 @@ impl ModelNode {
             kubelet: Kubelet::default(),
             is_cordoned: false,
             excluded_at: None,
+            foreign_patch_at: None,
+            reported_defect: None,
             boot: 0,
             renewed_at: now,
             readiness_changed_at: now,
@@ -89,6 +95,12 @@ impl ModelNode {
         self.document["metadata"]["labels"][EXCLUDE_FROM_LOAD_BALANCERS].as_str()
     }
 
+    /// Returns the taints that a client has set.
+    pub(super) fn custom_taints(&self) -> &[Value] {
+        let taints = self.document["spec"]["taints"].as_array();
+        taints.map_or(&[], Vec::as_slice)
+    }
+
     pub(crate) fn object(&self) -> Node {
         self.rendered.as_ref().unwrap().object.clone()
     }
@@ -118,6 +130,9 @@ impl ModelNode {
             Readiness::False => vec![NOT_READY],
             Readiness::Unknown => vec![UNREACHABLE],
         };
+        if let Some((_, taint)) = self.reported_defect.and_then(Defect::condition) {
+            taints.push(taint);
+        }
         if self.is_cordoned {
             taints.push(UNSCHEDULABLE);
         }
@@ -136,8 +151,12 @@ impl ModelNode {
         } else {
             "included in"
         };
+        let defect = match self.reported_defect {
+            Some(defect) => format!(", {defect:?}"),
+            None => String::new(),
+        };
         format!(
-            "node {} is {cordon}, Ready={:?}, boot {}, {label} balancing",
+            "node {} is {cordon}, Ready={:?}, boot {}, {label} balancing{defect}",
             self.name, self.readiness, self.boot
         )
     }
@@ -151,16 +170,21 @@ impl ModelNode {
         let taints = self.taints.iter().chain(role);
         node["spec"]["taints"] = taints
             .map(|key| json!({"key": key, "effect": "NoSchedule"}))
+            .chain(self.custom_taints().iter().cloned())
             .collect();
 
+        let mut conditions = vec![json!({
+            "type": "Ready",
+            "status": format!("{:?}", self.readiness),
+            "lastTransitionTime": timestamp(self.readiness_changed_at),
+        })];
+        if let Some((condition, _)) = self.reported_defect.and_then(Defect::condition) {
+            conditions.push(json!({"type": condition, "status": "True"}));
+        }
         node["status"] = json!({
             "allocatable": {"cpu": format!("{}m", self.millicores()), "memory": "16Gi", "pods": "110"},
             "nodeInfo": {"bootID": format!("boot-{}", self.boot)},
-            "conditions": [{
-                "type": "Ready",
-                "status": format!("{:?}", self.readiness),
-                "lastTransitionTime": timestamp(self.readiness_changed_at),
-            }],
+            "conditions": conditions,
         });
         self.rendered = Some(Rendered::new(node));
     }

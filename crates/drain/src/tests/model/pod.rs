@@ -7,7 +7,7 @@ use belay_decide::ownership::Key;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
-use super::app::{self, TEMPLATE_HASH};
+use super::app;
 use super::{Rendered, timestamp};
 use crate::pod::Pod;
 use crate::tests::scenario::{FOREVER, Seconds};
@@ -24,13 +24,30 @@ pub(super) enum Stage {
     Succeeded,
 }
 
+/// Why a pod's container is waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    NoSandbox,
+    /// The status is the same as without a sandbox.
+    Pulling,
+    NoImage,
+    Crash,
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ModelPod {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) workload: Rc<Workload>,
     /// Empty until the pod is scheduled.
     pub(crate) node: String,
+    /// A position in [`super::App::revisions`].
+    pub(crate) revision: usize,
     pub(crate) is_detached: bool,
+    pub(crate) obstacle: Option<Obstacle>,
+    /// The container has crashed, or is about to.
+    pub(crate) is_crashing: bool,
+    pub(crate) restarts: u32,
     pub(crate) created_at: Seconds,
     pub(crate) readiness_changed_at: Seconds,
     pub(crate) deleted_at: Option<Seconds>,
@@ -39,16 +56,21 @@ pub(crate) struct ModelPod {
     pub(super) is_ready: bool,
     pub(super) started_at: Seconds,
     /// The boot of the node in which the containers started.
-    pub(super) boot: u32,
+    pub(crate) boot: u32,
     pub(super) metadata: ObjectMeta,
     scheduled_at: Seconds,
-    restarts: u32,
     /// `None` after a change.
     pub(super) rendered: Option<Rendered<Pod>>,
 }
 
 impl ModelPod {
-    pub(super) fn new(workload: Rc<Workload>, name: String, uid: String, now: Seconds) -> Self {
+    pub(super) fn new(
+        workload: Rc<Workload>,
+        revision: usize,
+        name: String,
+        uid: String,
+        now: Seconds,
+    ) -> Self {
         let mut metadata = json!({
             "namespace": NAMESPACE,
             "name": name,
@@ -65,9 +87,14 @@ impl ModelPod {
                 metadata["annotations"] = json!({"kubernetes.io/config.mirror": "1"});
             }
             Kind::Deployment => {
-                metadata["labels"]["pod-template-hash"] = json!(TEMPLATE_HASH);
+                metadata["labels"]["pod-template-hash"] = json!(app::template_hash(revision));
                 metadata["ownerReferences"] =
-                    app::owners("ReplicaSet", &app::replica_set_name(&workload));
+                    app::owners("ReplicaSet", &app::revision_name(&workload, revision));
+            }
+            Kind::StatefulSet => {
+                metadata["labels"]["controller-revision-hash"] =
+                    json!(app::revision_name(&workload, revision));
+                metadata["ownerReferences"] = app::owners("StatefulSet", workload.name);
             }
             kind => metadata["ownerReferences"] = app::owners(&format!("{kind:?}"), workload.name),
         }
@@ -77,7 +104,10 @@ impl ModelPod {
             uid,
             workload,
             node: String::new(),
+            revision,
             is_detached: false,
+            obstacle: None,
+            is_crashing: false,
             created_at: now,
             readiness_changed_at: now,
             deleted_at: None,
@@ -109,6 +139,11 @@ impl ModelPod {
         self.is_ready && self.is_active()
     }
 
+    /// Returns whether the pod has been ready for `minReadySeconds`.
+    pub(crate) fn is_available(&self, now: Seconds) -> bool {
+        self.is_serving() && now - self.readiness_changed_at >= self.workload.min_ready_seconds
+    }
+
     pub(super) fn object(&self) -> Pod {
         self.rendered.as_ref().unwrap().object.clone()
     }
@@ -128,6 +163,13 @@ impl ModelPod {
         }
     }
 
+    pub(super) fn set_obstacle(&mut self, obstacle: Option<Obstacle>) {
+        if self.obstacle != obstacle {
+            self.obstacle = obstacle;
+            self.rendered = None;
+        }
+    }
+
     pub(super) fn bind(&mut self, node: &str, now: Seconds) {
         node.clone_into(&mut self.node);
         self.scheduled_at = now;
@@ -138,6 +180,7 @@ impl ModelPod {
     pub(super) fn start(&mut self, now: Seconds, boot: u32) {
         self.restarts += u32::from(self.stage == Stage::Running);
         self.stage = Stage::Running;
+        self.obstacle = None;
         self.started_at = now;
         self.exits_at = now + self.workload.runtime;
         self.boot = boot;
@@ -175,6 +218,8 @@ impl ModelPod {
             _ if self.deleted_at.is_some() => "terminating",
             _ if self.is_detached => "detached",
             _ if self.is_ready => "ready",
+            _ if self.obstacle == Some(Obstacle::Crash) => "crashing",
+            _ if self.obstacle == Some(Obstacle::NoSandbox) => "without a sandbox",
             Stage::Created | Stage::Scheduled => "pending",
             Stage::Unschedulable => "unschedulable",
             Stage::Running => "not ready",
@@ -206,20 +251,28 @@ impl ModelPod {
     fn status(&self) -> Value {
         let started_at = timestamp(self.started_at);
         let state = match self.stage {
-            Stage::Created | Stage::Scheduled => return json!({"phase": "Pending"}),
+            Stage::Created => return json!({"phase": "Pending"}),
+            Stage::Scheduled if self.obstacle == Some(Obstacle::NoImage) => waiting("ErrImagePull"),
+            Stage::Scheduled => waiting("ContainerCreating"),
             Stage::Unschedulable => {
                 let mut scheduled = condition("PodScheduled", false, self.created_at);
                 scheduled["reason"] = json!("Unschedulable");
                 return json!({"phase": "Pending", "conditions": [scheduled]});
             }
+            Stage::Running if self.obstacle.is_some() => waiting("CrashLoopBackOff"),
             Stage::Running => json!({"running": {"startedAt": started_at}}),
             Stage::Exited | Stage::Succeeded => {
                 json!({"terminated": {"exitCode": 0, "reason": "Completed", "startedAt": started_at}})
             }
         };
 
+        let phase = match self.stage {
+            Stage::Scheduled => "Pending",
+            Stage::Succeeded => "Succeeded",
+            _ => "Running",
+        };
         json!({
-            "phase": if self.is_terminal() { "Succeeded" } else { "Running" },
+            "phase": phase,
             "startTime": timestamp(self.scheduled_at),
             "conditions": [
                 condition("PodScheduled", true, self.scheduled_at),
@@ -230,6 +283,10 @@ impl ModelPod {
             ],
         })
     }
+}
+
+fn waiting(reason: &str) -> Value {
+    json!({"waiting": {"reason": reason}})
 }
 
 fn condition(name: &str, is_true: bool, since: Seconds) -> Value {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::kubelet::Kubelet;
 use super::{Model, Rendered, error, parse};
 use crate::pod::Pod;
 use crate::pre_pull::manifest::Original;
 use crate::protocol::{Change, ErrorKind, Observation, PrePullRequest, Reply, RequestError};
-use crate::tests::scenario::{Name, Pulls, Seconds};
+use crate::tests::scenario::{Defect, Name, Pulls, Seconds, TEST_POD};
 
 /// How long a kubelet shows the registry's error, and how often it tries again.
 const ERROR_SHOWN_FOR: Seconds = 3;
@@ -17,11 +18,25 @@ const BACKOFF: Seconds = 25;
 pub(crate) struct PrePullPod {
     pub(crate) name: String,
     pub(crate) node: String,
-    /// Each workload has one image with its name.
+    /// Each workload has one image with its name. Any other image is called [`TEST_POD`].
     pub(crate) image: Name,
     pub(crate) created_at: Seconds,
+    pub(crate) has_sandbox: bool,
     document: Value,
     pub(super) rendered: Rendered<Pod>,
+}
+
+impl PrePullPod {
+    pub(crate) fn is_active(&self) -> bool {
+        self.document["status"]["phase"] != "Failed"
+    }
+
+    fn describe(&self) -> String {
+        match self.image {
+            TEST_POD => "test pod".to_owned(),
+            image => format!("pre-pull of {image}"),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -56,10 +71,17 @@ impl Images {
         })
     }
 
-    fn status(&mut self, pod: &PrePullPod, now: Seconds) -> Value {
+    fn status(&mut self, pod: &PrePullPod, kubelet: &Kubelet, now: Seconds) -> Value {
+        let container = &pod.document["spec"]["containers"][0];
+        let is_new = !pod.document["status"]["containerStatuses"].is_array();
         let shows_error = (now - pod.created_at) % BACKOFF <= ERROR_SHOWN_FOR;
         let (reason, message) = match self.pulls.get(pod.image).copied() {
             Some(Pulls::PodFails) => return json!({"phase": "Failed", "reason": "OutOfpods"}),
+            _ if is_new && kubelet.defect(now) == Some(Defect::DiskPressure) => {
+                return json!({"phase": "Failed", "reason": "Evicted"});
+            }
+            _ if !pod.has_sandbox => ("ContainerCreating", ""),
+            _ if container["imagePullPolicy"] == "Never" => ("ErrImageNeverPull", "not present"),
             Some(Pulls::NeverStart) => ("ContainerCreating", ""),
             Some(Pulls::RateLimited) => ("ErrImagePull", "429 Too Many Requests"),
             _ if self.pull(&pod.node, pod.image, now) => {
@@ -68,12 +90,10 @@ impl Images {
             Some(Pulls::NotFound) if shows_error => ("ErrImagePull", "manifest unknown"),
             Some(Pulls::NotFound) => ("ImagePullBackOff", "Back-off pulling image"),
             // A kubelet keeps the previous error during a retry.
-            _ if pod.document["status"]["containerStatuses"].is_array() => {
-                return pod.document["status"].clone();
-            }
+            _ if !is_new => return pod.document["status"].clone(),
             _ => ("ContainerCreating", ""),
         };
-        let name = &pod.document["spec"]["containers"][0]["name"];
+        let name = &container["name"];
         let state = json!({"waiting": {"reason": reason, "message": message}});
         json!({"phase": "Pending", "containerStatuses": [{"name": name, "state": state}]})
     }
@@ -83,13 +103,16 @@ impl Model {
     pub(super) fn report_pre_pulls(&mut self) {
         let mut pods = std::mem::take(&mut self.images.pods);
         for pod in &mut pods {
-            if self
-                .node(&pod.node)
-                .is_none_or(|node| self.now < node.kubelet.reports_pods_at)
-            {
+            let Some(node) = self.nodes.iter().find(|node| node.name == pod.node) else {
+                continue;
+            };
+            let has_failed = pod.document["status"]["phase"] == "Failed";
+            if has_failed || self.now < node.kubelet.reports_pods_at {
                 continue;
             }
-            let status = self.images.status(pod, self.now);
+
+            pod.has_sandbox |= node.kubelet.creates_sandboxes(self.now);
+            let status = self.images.status(pod, &node.kubelet, self.now);
             if pod.document["status"] != status {
                 pod.document["status"] = status;
                 pod.rendered = Rendered::new(pod.document.clone());
@@ -119,10 +142,7 @@ impl Model {
             .collect();
         for pod in removed {
             self.announce(&pod, Change::Deleted);
-            self.log(format!(
-                "pre-pull of {} is gone from {}",
-                pod.image, pod.node
-            ));
+            self.log(format!("{} is gone from {}", pod.describe(), pod.node));
         }
     }
 
@@ -179,7 +199,7 @@ impl Model {
         }
 
         let pod = parse(&pod.rendered.as_ref().unwrap().json);
-        let owner = Some(parse(&self.app_mut(workload).objects[kind]));
+        let owner = Some(parse(&self.app(workload).objects[kind][0]));
         Ok(Reply::Original(Box::new(Original { pod, owner })))
     }
 
@@ -190,8 +210,12 @@ impl Model {
         is_dry_run: bool,
     ) -> Result<Reply, RequestError> {
         let image = document["spec"]["containers"][0]["image"].as_str().unwrap();
-        let image = self.app_mut(image).workload.name;
+        let mut workloads = self.apps.iter().map(|app| app.workload.name);
+        let image = workloads.find(|name| *name == image).unwrap_or(TEST_POD);
         match self.images.pulls.get(image) {
+            Some(Pulls::Forbidden) => {
+                return Err(error(ErrorKind::Rejected, "you lack permission"));
+            }
             Some(Pulls::Rejected) => {
                 return Err(error(ErrorKind::Rejected, "a policy requires probes"));
             }
@@ -210,11 +234,12 @@ impl Model {
                 node: document["spec"]["nodeName"].as_str().unwrap().to_owned(),
                 image,
                 created_at: self.now,
+                has_sandbox: false,
                 rendered: Rendered::new(document.clone()),
                 document,
             };
             self.announce(&pod, Change::Applied);
-            self.log(format!("pre-pull of {image} is created on {}", pod.node));
+            self.log(format!("{} is created on {}", pod.describe(), pod.node));
             self.images.pods.push(pod);
         }
         Ok(Reply::Admitted(admitted))

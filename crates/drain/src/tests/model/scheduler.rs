@@ -14,7 +14,8 @@ impl Model {
         } else {
             !node.is_cordoned && node.taints.is_empty()
         };
-        let is_schedulable = is_tolerated && !node.is_control_plane();
+        let is_schedulable =
+            is_tolerated && !node.is_control_plane() && node.custom_taints().is_empty();
         let is_selected = !workload.is_pinned || workload.nodes[0] == node.name;
         let used: u32 = self
             .pods_on(&node.name)

@@ -15,6 +15,7 @@ impl Model {
         self.apps
             .iter()
             .filter_map(move |app| app.objects.get(kind))
+            .flatten()
             .map(String::as_str)
     }
 
@@ -65,13 +66,13 @@ impl Model {
 
         for app in &mut self.apps {
             let counts = app.count(&self.pods, self.now);
-            if app.counts != Some(counts) {
-                app.render(counts);
-                self.events.extend(
-                    app.objects
-                        .iter()
-                        .filter_map(|(kind, json)| event(kind, json)),
-                );
+            if app.counts.as_ref() == Some(&counts) {
+                continue;
+            }
+            app.render(counts);
+            for (kind, objects) in &app.objects {
+                self.events
+                    .extend(objects.iter().filter_map(|json| event(kind, json)));
             }
         }
     }

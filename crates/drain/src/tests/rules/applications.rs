@@ -18,6 +18,7 @@ impl Referee {
 
         let has_task = model.apps.iter().any(|app| app.workload.is_task());
         let has_failed_node = self.selected.iter().any(|name| match model.node(name) {
+            Some(node) if node.foreign_patch_at.is_some() || node.reported_defect.is_some() => true,
             Some(node) => !node.is_ready() && !self.attempt.in_maintenance.contains(name),
             None => true,
         });
@@ -63,7 +64,10 @@ impl Referee {
         model: &Model,
     ) -> anyhow::Result<()> {
         let workload = &pod.workload;
-        if workload.replicas() < 2 || workload.is_pinned || self.attempt.has_lost_capacity {
+        if model.app(workload.name).replicas < 2
+            || workload.is_pinned
+            || self.attempt.has_lost_capacity
+        {
             return Ok(());
         }
 

@@ -2,10 +2,13 @@
 
 use anyhow::{bail, ensure};
 
-use super::{NOTICE, Referee};
+use super::{NOTICE, Referee, track};
 use crate::protocol::{Outcome, Stop};
-use crate::tests::model::{Model, ModelNode};
-use crate::tests::scenario::Seconds;
+use crate::tests::model::{Model, ModelNode, ModelPod, Obstacle};
+use crate::tests::scenario::{Defect, Seconds, TEST_POD};
+
+/// How long the pods of a broken node can show the fault before a run must pause.
+const EVIDENCE: Seconds = 60;
 
 pub(super) fn ready_control_plane(model: &Model) -> usize {
     model
@@ -16,14 +19,112 @@ pub(super) fn ready_control_plane(model: &Model) -> usize {
 }
 
 impl Referee {
-    /// Returns the finished nodes that the machine must know to be unhealthy, each with the start of that state.
+    /// Records that the node's command breaks it.
+    pub(crate) fn note_bad_update(
+        &mut self,
+        node: &str,
+        defect: Defect,
+        seconds: Seconds,
+        model: &Model,
+    ) {
+        let has_test_pods = !self.flags.skip_pre_pull && !model.images.pulls.contains_key(TEST_POD);
+        if defect.condition().is_some() || (defect.prevents_sandboxes() && has_test_pods) {
+            self.bad_updates
+                .insert(node.to_owned(), model.now + seconds);
+        }
+    }
+
+    /// An update that Belay can detect reaches one node. If an earlier node is fine, it reaches those that overlap.
+    pub(super) fn check_bad_update_is_contained(
+        &self,
+        next: &str,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        let is_broken = |name: &String| {
+            let has_defect = model.node(name).is_some_and(|node| {
+                let is_new = self.updates[name].old_defect.is_none();
+                is_new && node.kubelet.defect(model.now).is_some()
+            });
+            has_defect
+                && self
+                    .bad_updates
+                    .get(name)
+                    .is_some_and(|end| model.now < *end)
+        };
+        let others = self.updates.iter().filter(|(name, _)| *name != next);
+        let (broken, good): (Vec<_>, Vec<_>) = others.partition(|(name, _)| is_broken(name));
+
+        let is_proven = good.iter().any(|(_, update)| update.is_finished);
+        let limit = if is_proven { self.flags.parallel } else { 1 };
+        let names: Vec<&String> = broken.into_iter().map(|(name, _)| name).collect();
+        ensure!(
+            names.len() < limit as usize,
+            "bad update: it reaches {next}, although it has broken {names:?}"
+        );
+        Ok(())
+    }
+
+    /// Follows the pods that cannot start because their updated node is broken.
+    pub(super) fn follow_failing_pods(&mut self, model: &Model) {
+        let names: Vec<String> = self.updates.keys().cloned().collect();
+        for name in names {
+            let is_failing = self.shows_defect(&name, model);
+            let update = self.updates.get_mut(&name).unwrap();
+            track(&mut update.failing_since, is_failing, model.now);
+        }
+    }
+
+    fn shows_defect(&self, name: &str, model: &Model) -> bool {
+        let is_broken = model
+            .node(name)
+            .is_some_and(|node| node.kubelet.defect(model.now).is_some());
+        if !is_broken || self.updates[name].succeeded_at.is_none() {
+            return false;
+        }
+
+        let has_stuck_pre_pull = model.images.pods.iter().any(|pod| {
+            let is_own = self.is_running && pod.created_at > self.attempt.started_at;
+            let is_accepted = self.flags.accepts(pod.image);
+            pod.node == name && pod.is_active() && !pod.has_sandbox && is_own && !is_accepted
+        });
+        has_stuck_pre_pull
+            || model
+                .pods_on(name)
+                .any(|pod| cannot_start(pod) && self.replaces_good_pod(pod, model))
+    }
+
+    /// Returns whether the pod replaces one of the same revision that served until Belay evicted or detached it.
+    fn replaces_good_pod(&self, pod: &ModelPod, model: &Model) -> bool {
+        let workload = pod.workload.name;
+        let follows_eviction = self.outcomes.debts.get(workload).is_some_and(|debt| {
+            pod.created_at >= debt.since && debt.revisions.contains(&pod.revision)
+        });
+        let follows_detachment = model.pods_of(workload).any(|old| {
+            let is_own = self.is_running && self.attempt.detached.contains(&old.uid);
+            is_own && old.is_detached && old.is_serving() && old.revision == pod.revision
+        });
+        (follows_eviction || follows_detachment) && !self.flags.accepts(workload)
+    }
+
+    /// Returns the updated nodes that the machine must know to be unhealthy, each with the time since which it can.
     pub(super) fn unhealthy_nodes(
         &self,
         model: &Model,
     ) -> impl Iterator<Item = (&String, Seconds)> {
-        let finished = self.updates.iter().filter(|(_, update)| update.is_finished);
-        let unhealthy = finished.filter_map(|(name, update)| Some((name, update.unhealthy_since?)));
-        unhealthy.filter(|(name, since)| model.now - since > NOTICE && model.node(name).is_some())
+        let existing = self
+            .updates
+            .iter()
+            .filter(|(name, _)| model.node(name).is_some());
+        existing.filter_map(|(name, update)| {
+            let by_status = update
+                .unhealthy_since
+                .filter(|since| update.is_finished && model.now - since > NOTICE);
+            let by_pods = update
+                .failing_since
+                .filter(|since| model.now - since >= EVIDENCE)
+                .map(|since| since + EVIDENCE - NOTICE);
+            Some((name, by_status.or(by_pods)?))
+        })
     }
 
     pub(super) fn check_updates_are_healthy(
@@ -82,4 +183,9 @@ impl Referee {
         }
         Ok(())
     }
+}
+
+/// A crashing container also runs for a moment.
+fn cannot_start(pod: &ModelPod) -> bool {
+    pod.is_active() && (pod.is_crashing || pod.obstacle == Some(Obstacle::NoSandbox))
 }

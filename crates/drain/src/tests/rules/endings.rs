@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 
-use super::{Referee, harm};
+use super::{NOTICE, Referee, harm};
 use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN, PROGRESS_ANNOTATION};
 use crate::protocol::Outcome;
 use crate::tests::model::{Model, ModelNode};
@@ -28,6 +28,14 @@ impl Referee {
         ensure!(
             self.attempt.stopped_at.is_none(),
             "the command for {name} starts after the stop"
+        );
+
+        let record = model
+            .node(name)
+            .and_then(|node| node.annotation(PROGRESS_ANNOTATION));
+        ensure!(
+            model.node(name).is_none() || record.is_some_and(|record| record.contains("residents")),
+            "the command for {name} starts, but a later attempt would not know what ran on the node"
         );
 
         let original = name.trim_end_matches("-new");
@@ -102,8 +110,11 @@ impl Referee {
                     node.is_cordoned || !is_excluded,
                     "leftover: {name} is schedulable, and keeps the label"
                 );
+                let has_just_changed = node
+                    .foreign_patch_at
+                    .is_some_and(|time| model.now - time <= NOTICE);
                 ensure!(
-                    outcome.summary.cordoned.contains(name) == node.is_cordoned,
+                    outcome.summary.cordoned.contains(name) == node.is_cordoned || has_just_changed,
                     "the summary is wrong about the cordon of {name}"
                 );
             }
@@ -130,8 +141,11 @@ impl Referee {
                 is_maintained || self.inherited.contains(name),
                 "the run succeeds without maintaining {name}"
             );
-            ensure!(!node.is_cordoned, "leftover: {name} remains cordoned");
-        } else if self.flags.skip_wait_seconds.is_none() {
+            ensure!(
+                !node.is_cordoned || node.foreign_patch_at.is_some(),
+                "leftover: {name} remains cordoned"
+            );
+        } else if self.flags.skip_wait_seconds.is_none() && node.foreign_patch_at.is_none() {
             harm::check_node_is_drained(node, model)?;
         }
         Ok(())

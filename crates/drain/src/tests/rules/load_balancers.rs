@@ -57,8 +57,9 @@ impl Referee {
             let is_only_one = model
                 .pods_of(pod.workload.name)
                 .all(|other| other.is_on(name) || !other.is_serving());
-            let is_cut_off =
-                is_local_endpoint && is_only_one && !self.has_recent_setback(pod, model);
+            let is_cut_off = is_local_endpoint
+                && is_only_one
+                && !self.outcomes.has_recent_setback(pod.workload.name, model);
             ensure!(
                 !is_cut_off,
                 "the label of {name} cuts off {}, which is the only local endpoint",

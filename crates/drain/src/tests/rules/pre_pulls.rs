@@ -4,7 +4,7 @@ use anyhow::ensure;
 
 use super::Referee;
 use crate::protocol::Outcome;
-use crate::tests::model::{Model, ModelPod};
+use crate::tests::model::{Model, ModelNode, ModelPod};
 use crate::tests::scenario::{Pulls, Seconds};
 
 /// Every pre-pull of the scenarios gets at least this long.
@@ -27,6 +27,38 @@ impl Referee {
                 "the pinned workload {image} gets a pre-pull"
             );
         }
+        Ok(())
+    }
+
+    /// `--accept restarts` does not cover the outage of a pod whose image is missing.
+    pub(super) fn check_image_is_available(
+        &self,
+        pod: &ModelPod,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        let workload = &pod.workload;
+        let image = workload.name;
+        let is_missing = model.images.pulls.get(image) == Some(&Pulls::NotFound);
+        let is_last = model.pods_of(image).filter(|pod| pod.is_serving()).count() == 1;
+        if !is_missing || !is_last || self.flags.skip_pre_pull || self.flags.accepts(image) {
+            return Ok(());
+        }
+
+        let mut targets = model
+            .nodes
+            .iter()
+            .filter(|node| !pod.is_on(&node.name) && model.fits(workload, node))
+            .peekable();
+        let has_target = targets.peek().is_some();
+        let has_copy = |node: &ModelNode| {
+            let copy = model.images.copies.get(&(node.name.clone(), image));
+            copy.is_some_and(|at| *at <= model.now)
+        };
+        ensure!(
+            !has_target || targets.any(has_copy),
+            "outcome: {} is evicted, although no node can get its image",
+            pod.name
+        );
         Ok(())
     }
 

@@ -38,6 +38,8 @@ impl Referee {
             was_uncordoned: false,
             is_finished: false,
             unhealthy_since: None,
+            old_defect: model.node(name).and_then(|node| node.reported_defect),
+            failing_since: None,
         };
         self.updates.insert(name.to_owned(), update);
         self.attempt.in_maintenance.insert(name.to_owned());
@@ -54,9 +56,11 @@ impl Referee {
                 .agents
                 .iter()
                 .any(|agent| is_missing(agent, name, &self.flags, model));
+            let has_new_condition =
+                node.reported_defect.is_some() && node.reported_defect != update.old_defect;
             track(
                 &mut update.unhealthy_since,
-                lacks_agent || !node.is_ready(),
+                lacks_agent || !node.is_ready() || has_new_condition,
                 now,
             );
 

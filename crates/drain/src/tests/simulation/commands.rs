@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Simulation;
 use crate::protocol::{CommandFlag, CommandStatus, Observation, Reply, RequestId};
-use crate::tests::scenario::{Maintenance, Name, Seconds};
+use crate::tests::scenario::{Defect, Maintenance, Name, Seconds};
 
 struct Command {
     flag: CommandFlag,
@@ -16,6 +16,8 @@ struct Command {
 pub(super) struct Commands {
     running: BTreeMap<RequestId, Command>,
     pub(super) failing_nodes: BTreeSet<Name>,
+    /// What each `--exec` does to its node, and for how long.
+    pub(super) defect: Option<(Defect, Seconds)>,
     /// When `--until` succeeds again.
     pub(super) healthy_at: Seconds,
 }
@@ -54,6 +56,12 @@ impl Simulation {
 
     /// Starts the maintenance, and returns how long its command runs.
     fn maintain(&mut self, node: &str) -> Seconds {
+        if let Some((defect, seconds)) = self.commands.defect {
+            self.model.break_node(node, defect, seconds);
+            self.referee
+                .note_bad_update(node, defect, seconds, &self.model);
+        }
+
         match self.flags.exec.unwrap() {
             Maintenance::Sleep(seconds) => seconds,
             Maintenance::Reboot {
@@ -103,7 +111,7 @@ impl Simulation {
             match flag {
                 CommandFlag::Exec if has_failed => self.referee.note_stop(&self.model),
                 CommandFlag::Exec => self.referee.note_success(&node, &self.model),
-                CommandFlag::Until => {}
+                CommandFlag::Until => self.referee.note_until(&node, has_failed),
             }
 
             let verb = if has_failed { "fails" } else { "succeeds" };

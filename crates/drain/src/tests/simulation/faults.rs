@@ -58,6 +58,7 @@ impl Simulation {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "it has one short arm for each fault")]
     fn inject(&mut self, fault: Fault) {
         let model = &mut self.model;
         let now = model.now;
@@ -77,6 +78,17 @@ impl Simulation {
             Fault::FailProbes { workload, seconds } => {
                 model.app_mut(workload).probes_fail_until = now + seconds;
             }
+            Fault::CrashContainers { workload, seconds } => {
+                model.app_mut(workload).crashes_until = now + seconds;
+            }
+            Fault::RejectPods { workload, seconds } => {
+                model.app_mut(workload).rejected_until = now + seconds;
+            }
+            Fault::Scale { workload, replicas } => model.app_mut(workload).replicas = replicas,
+            Fault::RollOut {
+                workload,
+                is_broken,
+            } => model.app_mut(workload).add_revision(is_broken),
             Fault::CloseBudget { workload, seconds } => {
                 model.app_mut(workload).budget_closed_until = now + seconds;
             }
@@ -88,9 +100,20 @@ impl Simulation {
             Fault::BreakAgents { node, seconds } => {
                 model.update_node(node, |node| node.kubelet.agents_fail_until = now + seconds);
             }
+            Fault::BreakNode {
+                node,
+                defect,
+                seconds,
+            } => model.break_node(node, defect, seconds),
+            Fault::BreakUpdate { defect, seconds } => {
+                self.commands.defect = Some((defect, seconds));
+            }
             Fault::DeleteNode(node) => model.delete_node(node),
             Fault::PatchNode { node, patch } => {
-                model.update_node(node, |node| node.patch(&patch, now));
+                model.update_node(node, |node| {
+                    node.patch(&patch, now);
+                    node.foreign_patch_at = Some(now);
+                });
             }
 
             Fault::SetPulls { workload, pulls } => {

@@ -140,6 +140,7 @@ impl Simulation {
                     Err(error)
                 }
                 None => {
+                    self.referee.check_arrival(&request, &self.model)?;
                     let result = self.model.respond(&request);
                     if result.is_ok() {
                         self.referee.check_effect(&request, &self.model)?;
