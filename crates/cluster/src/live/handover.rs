@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use belay_core::eviction::{BudgetCheck, Controller, PodState, Readiness};
+use belay_core::pod_disruption_budget::BudgetStatus;
 use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use belay_decide::view::STALL_WAIT;
 use jiff::{SignedDuration, Timestamp};
@@ -16,7 +18,7 @@ use super::capacity::{Exclusion, UpcomingNodes, capacity};
 use super::permissions::unless_forbidden;
 use crate::apply::{ApplyError, with_timeout};
 use crate::clock::Clock;
-use crate::project::removers::budget_selector;
+use crate::project::removers::{budget_selector, budget_status};
 
 /// Label of the webhook pods that recognize a detached pod. Version 0.2.0 would treat it as unprotected.
 const SUPPORTS_DETACH_LABEL: &str = "belay.dev/supports-detach";
@@ -206,45 +208,59 @@ async fn budget_denies(
     let description = format!("the PodDisruptionBudgets in namespace {namespace}");
     let budgets = with_timeout(description, api.list(&ListParams::default())).await?;
 
-    let selecting: Vec<_> = budgets
-        .iter()
-        .filter(|budget| {
-            budget_selector(budget).is_some_and(|selector| selector.matches(pod.labels()))
-        })
-        .collect();
-    Ok(match selecting[..] {
-        [] => false,
-        [budget] => !allows_eviction(budget, query.is_ready, query.surge_replicas),
-        // The API server rejects the eviction of a pod that several budgets select.
-        _ => true,
-    })
+    let selecting = budgets.iter().filter(|budget| {
+        budget_selector(budget).is_some_and(|selector| selector.matches(pod.labels()))
+    });
+    Ok(!allows_eviction(
+        selecting,
+        query.is_ready,
+        query.surge_replicas,
+    ))
 }
 
-/// Returns whether the budget allows an eviction once the surge replicas, which are not healthy, are removed. With a
-/// percentage it can still deny the eviction then, as it would without Belay.
-fn allows_eviction(budget: &PodDisruptionBudget, is_ready: bool, surge_replicas: i32) -> bool {
-    // With `AlwaysAllow`, the API server evicts an unready pod regardless of the budget's status
-    // (`pkg/registry/core/pod/storage/eviction.go`).
-    let policy = budget
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
-    if !is_ready && policy == Some("AlwaysAllow") {
-        return true;
-    }
-
-    let Some(status) = &budget.status else {
-        return false;
+/// Returns whether a pod's budgets allow its eviction once the surge replicas, which are not healthy, are removed.
+fn allows_eviction<'a>(
+    budgets: impl IntoIterator<Item = &'a PodDisruptionBudget>,
+    is_ready: bool,
+    surge_replicas: i32,
+) -> bool {
+    let readiness = if is_ready {
+        Readiness::Ready
+    } else {
+        Readiness::NotReady
     };
+    let pod = PodState {
+        readiness,
+        ..PodState::running(Controller::ReplicaSet)
+    };
+
+    let statuses = budgets
+        .into_iter()
+        .map(|budget| status_without_surge(budget, surge_replicas));
+    pod.budget_denial(BudgetCheck::EvictionApi, statuses)
+        .is_none()
+}
+
+/// With a percentage, the budget can still deny the eviction after the surge, as it would without Belay.
+fn status_without_surge(budget: &PodDisruptionBudget, surge_replicas: i32) -> BudgetStatus {
     let is_fixed = budget
         .spec
         .as_ref()
         .is_some_and(|spec| matches!(spec.min_available, Some(IntOrString::Int(_))));
     let relief = if is_fixed { 0 } else { surge_replicas };
-    let healthy = status.current_healthy.unwrap_or(0);
-    let desired = status.desired_healthy.unwrap_or(0);
-    // An unready pod is not among the healthy pods, so its eviction does not reduce their number.
-    healthy.saturating_add(relief + i32::from(!is_ready)) > desired
+
+    let status = budget.status.as_ref();
+    let healthy = status
+        .and_then(|status| status.current_healthy)
+        .unwrap_or(0);
+    let desired = status
+        .and_then(|status| status.desired_healthy)
+        .unwrap_or(0);
+    let desired = desired.saturating_sub(relief).max(0);
+    BudgetStatus {
+        is_exhausted: healthy <= desired,
+        ..budget_status(budget).with_health(healthy.into(), desired.into())
+    }
 }
 
 /// Returns whether an autoscaler's latest Event for a pod announces a node, or `None` if there is no such Event.

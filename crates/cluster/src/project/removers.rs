@@ -91,7 +91,7 @@ pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> 
     Selector::try_from(selector).ok()
 }
 
-pub(super) fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
+pub(crate) fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
     let policy = budget
         .spec
         .as_ref()

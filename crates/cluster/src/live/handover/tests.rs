@@ -36,11 +36,21 @@ fn surge_replicas_do_not_use_up_a_budget() {
         let budget =
             json!({"spec": spec, "status": {"currentHealthy": 2, "desiredHealthy": desired}});
         assert_eq!(
-            allows_eviction(&serde_json::from_value(budget).unwrap(), true, surge),
+            allows_eviction([&serde_json::from_value(budget).unwrap()], true, surge),
             expected,
             "{spec} {surge}"
         );
     }
+}
+
+#[test]
+fn budget_without_healthy_pods_denies_an_unready_pod() {
+    let budget = json!({
+        "spec": {"maxUnavailable": 1},
+        "status": {"currentHealthy": 0, "desiredHealthy": 0},
+    });
+    let budget = serde_json::from_value(budget).unwrap();
+    assert!(!allows_eviction([&budget], false, 0));
 }
 
 #[test]
@@ -55,7 +65,7 @@ fn unready_pod_follows_the_unhealthy_pod_eviction_policy() {
             "status": {"currentHealthy": healthy, "desiredHealthy": 1},
         });
         assert_eq!(
-            allows_eviction(&serde_json::from_value(budget).unwrap(), false, 0),
+            allows_eviction([&serde_json::from_value(budget).unwrap()], false, 0),
             expected,
             "{policy} {healthy}"
         );
