@@ -210,6 +210,10 @@ pub(crate) fn min_ready_ignored(workload: &Workload) -> String {
 
 pub(crate) fn job_interrupted(workload: &Workload, is_standalone: bool) -> String {
     let consequence = match workload.kind {
+        WorkloadKind::Job if is_standalone => {
+            "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
+                              A Job that has no retry left fails permanently"
+        }
         WorkloadKind::Job => {
             "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
                               The forecast shows a retry, but a Job that has none left fails permanently"

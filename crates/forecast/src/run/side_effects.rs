@@ -86,7 +86,7 @@ impl Run<'_> {
         }
     }
 
-    fn is_running_job(&self, pod: PodIndex) -> bool {
+    pub(super) fn is_running_job(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
         let is_job = inventory.controller(pod) == Controller::Job || inventory.is_task(pod);
         is_job && !inventory.pod(pod).is_pending

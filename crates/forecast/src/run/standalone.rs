@@ -18,7 +18,7 @@ use self::maintenance::Maintenance;
 pub(crate) use self::nodes::NodeOrder;
 use super::Run;
 use super::eviction::Denial;
-use super::health::{Departure, DeparturePhase, Stage};
+use super::health::{Cause, Departure, DeparturePhase, Stage};
 use super::queue::EventKind;
 use crate::facts::HandoverFacts;
 use crate::report::{Handovers, PlannedHandover, PlannedPod, PodOutcome, WorkloadId};
@@ -152,6 +152,10 @@ impl Run<'_> {
                 set_phase(self, DeparturePhase::Detached);
                 self.denied.set(pod, Denial::handover_until(u64::MAX));
             }
+            Step::Evict if self.is_running_job(pod) && self.busy_hold(pod).is_none() => {
+                set_phase(self, DeparturePhase::Requested);
+                self.await_job(pod);
+            }
             Step::Evict => {
                 // While the pod is `Requested`, `postpone_retry` could withdraw this request.
                 set_phase(self, DeparturePhase::Queued);
@@ -164,6 +168,19 @@ impl Run<'_> {
             }
             Step::Wait(_) | Step::Stop(_) => {}
         }
+    }
+
+    /// Lets a Job's pod finish, so that it needs no replacement. No object shows how long that takes, so only its grace
+    /// period counts. The finding remains, because it tells the command which Jobs to wait for.
+    fn await_job(&mut self, pod: PodIndex) {
+        self.set_outcome(pod, PodOutcome::Waits);
+        let row = self.replica(pod).row;
+        self.replica_mut(pod).is_certain = false;
+
+        self.start_termination(pod, Cause::Evicted);
+        self.update_row(row, |row, _| row.evicted_seconds = None);
+        self.health.set_ready(self.inventory, pod, false);
+        self.replica_mut(pod).stage = Stage::Absent;
     }
 
     /// Lets a pod whose eviction was denied wait for its turn again, if the command would not retry now.

@@ -172,7 +172,7 @@ fn maintenance_has_its_own_timeout() {
 }
 
 #[test]
-fn running_job_leaves_after_the_handovers_even_if_it_is_unready() {
+fn running_job_is_awaited_even_if_it_is_unready() {
     for is_ready in [true, false] {
         let mut cluster = Cluster::new(2)
             .web(&[1])
@@ -181,7 +181,8 @@ fn running_job_leaves_after_the_handovers_even_if_it_is_unready() {
         cluster.facts.pods[1].is_ready = is_ready;
 
         let forecast = reboot(cluster, 0);
-        assert_eq!(evictions(&forecast), [40, 10], "backup and web");
+        assert_eq!(evictions(&forecast), [10], "only web");
+        assert_eq!(forecast.nodes[0].pods[0].outcome, crate::PodOutcome::Waits);
         assert_eq!(reasons(&forecast), [JobInterrupted]);
         assert!(
             forecast.findings[0]

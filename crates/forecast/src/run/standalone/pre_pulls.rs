@@ -25,6 +25,7 @@ impl Run<'_> {
         if self.nodes.len() > 1 {
             let workloads = restarting
                 .iter()
+                .filter(|pod| self.will_serve(**pod))
                 .map(|pod| inventory.workload_of(*pod).id());
             self.standalone
                 .pre_pull_candidates
@@ -58,7 +59,8 @@ impl Run<'_> {
         self.standalone.handovers.pre_pulled.extend(workloads);
     }
 
-    /// Returns whether the pod's workload has no ready pod until the replacement has started on another node.
+    /// Returns whether the pod's workload has no ready pod until the replacement has started on another node. An
+    /// unready pod is included, because it can be ready again before its eviction.
     fn is_down_while_moving(&mut self, pod: PodIndex, node: NodeIndex, rules: PodRules) -> bool {
         let inventory = self.inventory;
         let restarts_elsewhere = self.must_move(pod, node) && inventory.is_replaced(pod);
@@ -68,12 +70,15 @@ impl Run<'_> {
 
         // The members of a StatefulSet leave one at a time.
         let leaves_alone = inventory.workload_of(pod).is_stateful_set();
+        // The command does not rely on a pod that is still starting, because that can lack the same image.
+        let is_next_node = self.nodes.len() == 1;
         let has_survivor = self.siblings(pod).iter().any(|other| {
             *other != pod
                 && self.will_serve(*other)
+                && (self.replica(*other).is_ready || !is_next_node)
                 && (leaves_alone || self.replica(*other).stage != Stage::Bound(node))
         });
-        if has_survivor || !self.will_serve(pod) {
+        if has_survivor || self.has_placed_replacement(pod) {
             return false;
         }
 
@@ -112,7 +117,7 @@ impl Run<'_> {
         for (&pod, nodes) in restarting.iter().zip(candidates) {
             let workload = inventory.workload_of(pod);
             let targets = self.check_capacity(pod, &nodes, &additional);
-            if targets.is_ok() {
+            if targets.is_ok() && self.will_serve(pod) {
                 additional.push(pod);
                 self.standalone
                     .pre_pull_candidates
