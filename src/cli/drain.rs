@@ -61,6 +61,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         request_timeout: args.connect.request_timeout,
         query: args.query(),
         consent: args.consent(),
+        namespace: client.default_namespace().to_owned(),
         belay_namespace: args.belay.belay_namespace,
         baseline: baseline.map(Arc::new),
         exec: args.exec,

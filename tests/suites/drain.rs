@@ -5,6 +5,7 @@
 //! API server, have a load balancer or generate the README's picture.
 
 mod agents;
+mod bad_updates;
 mod blocked;
 mod connection;
 mod consent;
@@ -24,3 +25,5 @@ mod scene;
 mod script;
 mod stops;
 mod terminal;
+
+pub(crate) use self::scene::renew_leases;

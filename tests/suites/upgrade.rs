@@ -3,6 +3,7 @@
 
 mod commands;
 mod detach;
+mod drains;
 mod earlier;
 mod restarts;
 

@@ -59,6 +59,15 @@ pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// Set while the NetworkUnavailable condition is `True`.
 pub const NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
 
+/// Each condition that keeps new pods off a Ready node while it is `True`, and the taint that Kubernetes derives from it
+/// (`nodeConditionToTaintKeyStatusMap` in `pkg/controller/nodelifecycle`).
+pub const BY_CONDITION: [(&str, &str); 4] = [
+    ("NetworkUnavailable", NETWORK_UNAVAILABLE),
+    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
+    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
+    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+];
+
 /// Set on a cordoned node.
 pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 

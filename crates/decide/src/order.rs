@@ -28,7 +28,9 @@ use std::collections::BTreeMap;
 use belay_core::quorum;
 
 pub use self::last::{Activity, Cause, LastPod, Neighbor};
-pub use self::recovery::{Patience, Prospect, RecoveryWatch, Shortage, WorkloadObservation};
+pub use self::recovery::{
+    Patience, Prospect, RecoveryWatch, Shortage, WorkloadObservation, shortage,
+};
 pub use self::state::{
     AcceptedHarm, Handover, Peers, Pod, PodRules, Readiness, Recovery, State, Workload,
 };

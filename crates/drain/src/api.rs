@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::node::{LEASE_NAMESPACE, Node};
-use crate::protocol::{ErrorKind, RequestError};
+use crate::protocol::{ErrorKind, RequestError, Sandbox};
 
 /// The API server's own default limit for a request.
 const LIST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -172,6 +172,31 @@ pub(crate) async fn has_job_failed(
     Ok(events
         .iter()
         .any(|event| JOB_FAILURES.contains(&event.reason.as_str())))
+}
+
+/// Returns what the kubelet's Events show about a pod's sandbox (`pkg/kubelet/events/event.go`).
+pub(crate) async fn sandbox(client: &Client, pod: &ObjectRef) -> Result<Sandbox, RequestError> {
+    let fields = format!(
+        "metadata.namespace={},involvedObject.uid={}",
+        pod.namespace, pod.uid
+    );
+    let events = list::<core::v1::Event, belay_objects::Event>(client, &fields).await?;
+    let has_any = |reasons: [&str; 2]| {
+        events
+            .iter()
+            .any(|event| reasons.contains(&event.reason.as_str()))
+    };
+
+    // The kubelet needs a pod's images only after it has created the sandbox.
+    Ok(if has_any(["Pulling", "Pulled"]) {
+        Sandbox::Created
+    } else if has_any(["FailedCreatePodSandBox", "NetworkNotReady"]) {
+        Sandbox::Failed
+    } else if has_any(["FailedMount", "FailedAttachVolume"]) {
+        Sandbox::Untried
+    } else {
+        Sandbox::Unknown
+    })
 }
 
 pub(crate) async fn evict(

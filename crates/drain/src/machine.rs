@@ -27,6 +27,7 @@ mod pre_pulls;
 mod recheck;
 mod replacements;
 mod requests;
+mod sandboxes;
 mod summarize;
 
 use std::collections::BTreeMap;
@@ -85,14 +86,15 @@ impl<'a> Machine<'a> {
         }
 
         if self.closing.is_none() {
+            health::follow_defects(&mut self.cx);
             self.advance_nodes();
-            self.update_replacements();
+            self.cx.update_replacements();
             self.dispatcher.advance(&mut self.cx, &mut self.nodes);
             self.update_in_progress();
             self.pass_on_marks();
             self.close_if_idle();
         } else {
-            self.update_replacements();
+            self.cx.update_replacements();
         }
         self.pre_pulls.advance(&mut self.cx);
 
@@ -106,6 +108,10 @@ impl<'a> Machine<'a> {
         actions.extend(self.changed_waits());
         actions.extend(self.cx.requests.finish_step(self.cx.now));
         if let Some(outcome) = outcome {
+            debug_assert!(
+                outcome.result.is_err() || outcome.summary.remaining.is_empty(),
+                "the run succeeds before all nodes are finished"
+            );
             actions.push(Action::Exit(Box::new(outcome)));
         }
         actions
@@ -147,14 +153,6 @@ impl<'a> Machine<'a> {
         }
     }
 
-    fn update_replacements(&mut self) {
-        let cx = &mut self.cx;
-        if cx.await_watches().is_ok() {
-            cx.replacements
-                .update(&cx.cache, cx.has_exec(), cx.server_time());
-        }
-    }
-
     /// Keeps the run visible to other runs and to later attempts as its nodes change.
     fn pass_on_marks(&mut self) {
         let cx = &mut self.cx;
@@ -168,8 +166,9 @@ impl<'a> Machine<'a> {
             }
         }
 
-        let needs_series =
-            cx.series.replaced_after.is_some() || !cx.series.control_plane.is_empty();
+        let needs_series = cx.series.replaced_after.is_some()
+            || !cx.series.control_plane.is_empty()
+            || !cx.series.awaited.is_empty();
         if needs_series && cx.has_written {
             self.cx.series_holder = self.store_series();
         }
@@ -182,6 +181,13 @@ impl<'a> Machine<'a> {
         if let Some(last) = self.nodes.iter().rfind(|node| node.phase.is_queued()) {
             last.store_record(cx);
             return Some(last.name.clone());
+        }
+
+        let is_finished =
+            |name: &&String| cx.nodes.get(name).is_some() && !cx.in_progress.contains(name);
+        if let Some(name) = cx.maintained.keys().find(is_finished).cloned() {
+            cx.renew_record(&name);
+            return Some(name);
         }
 
         // Without a record, the next attempt would take a shrunken control plane as complete.

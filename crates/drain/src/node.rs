@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use belay_cluster::apply::FIELD_MANAGER;
 pub(crate) use belay_core::labels::EXCLUDED_BY_DRAIN;
 use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, control_plane_members};
-use belay_core::taints::REMOVING;
+use belay_core::taints::{BY_CONDITION, NOT_READY, REMOVING, UNREACHABLE, UNSCHEDULABLE};
 use belay_objects::{Condition, NodeSpec};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -71,7 +71,32 @@ impl Node {
         has_label && self.is_ready() && !self.is_being_removed()
     }
 
-    pub(crate) fn has_any_taint(&self, keys: &[&str]) -> bool {
+    /// Returns the conditions that keep new pods off the node, or whose taints still do.
+    pub(crate) fn failing_conditions(&self) -> impl Iterator<Item = &'static str> {
+        BY_CONDITION
+            .into_iter()
+            .filter(|(condition, taint)| {
+                Condition::find_true(&self.status.conditions, condition).is_some()
+                    || self.has_any_taint(&[taint])
+            })
+            .map(|(condition, _)| condition)
+    }
+
+    /// Returns a taint whose cause has ended. kube-controller-manager removes those asynchronously.
+    pub(crate) fn outdated_taint(&self) -> Option<&'static str> {
+        let mut outdated = Vec::new();
+        if self.is_ready() {
+            outdated.extend([NOT_READY, UNREACHABLE]);
+        }
+        if !self.spec.unschedulable {
+            outdated.push(UNSCHEDULABLE);
+        }
+        outdated
+            .into_iter()
+            .find(|taint| self.has_any_taint(&[taint]))
+    }
+
+    fn has_any_taint(&self, keys: &[&str]) -> bool {
         self.spec
             .taints
             .iter()

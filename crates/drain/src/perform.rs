@@ -67,6 +67,7 @@ impl Performer<'_> {
             Request::GetJobFailure(job) => {
                 Reply::JobFailure(api::has_job_failed(client, &job).await?)
             }
+            Request::GetSandbox(pod) => Reply::Sandbox(api::sandbox(client, &pod).await?),
             Request::Detach { pod, detachment } => {
                 let write = update_held_pod(client, &pod, |meta| {
                     held_pod::mark_for_drain(meta, &detachment)

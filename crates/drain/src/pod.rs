@@ -1,5 +1,7 @@
 //! What a run knows about a pod.
 
+mod start;
+
 use std::collections::BTreeMap;
 
 use belay_cluster::held_pod::is_held_by_drain;
@@ -7,13 +9,16 @@ use belay_cluster::project;
 use belay_cluster::watch::subset::PodSubset;
 use belay_core::PodPhase;
 use belay_core::eviction::Controller;
-use belay_decide::view::{ObjectRef, PodView};
+use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::view::{ObjectRef, PodView, STALL_WAIT};
 use belay_forecast::WorkloadId;
 use belay_inspect::pre_pull_pod::is_pre_pull;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PodStatus;
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::start::Start;
 use crate::pre_pull::status::Pull;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -34,6 +39,7 @@ pub(crate) struct Pod {
     pub(crate) has_succeeded: bool,
     /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
     pub(crate) stamp: String,
+    pub(crate) start: Start,
     /// Set if this is a pre-pull pod, which belongs to no workload.
     pub(crate) pull: Option<Box<Pull>>,
 }
@@ -66,6 +72,32 @@ impl Pod {
         self.is_ready() && !self.runs_to_completion
     }
 
+    /// Returns whether a container has crashed, and the pod has not run well since. It can be ready at the moment.
+    pub(crate) fn is_crashing(&self, now: Timestamp) -> bool {
+        self.start.has_crashed && !self.runs_well(now)
+    }
+
+    /// Returns whether the pod has started well: it is ready, and its containers have run for a while.
+    pub(crate) fn runs_well(&self, now: Timestamp) -> bool {
+        self.is_ready() && self.start.has_settled(now)
+    }
+
+    /// Returns whether the pod is neither ready, nor starting, nor unready for only a moment.
+    pub(crate) fn is_down(&self, now: Timestamp) -> bool {
+        match self.view.unready_since {
+            Some(at) => now.duration_since(at) >= STALL_WAIT,
+            None => self.view.problem.is_some(),
+        }
+    }
+
+    /// Returns the hash of the pod's template, or nothing if its controller sets none.
+    pub(crate) fn revision(&self) -> &str {
+        [TEMPLATE_HASH_LABEL, REVISION_HASH, ROLLOUT_HASH_LABEL]
+            .into_iter()
+            .find_map(|label| self.labels.get(label))
+            .map_or("", String::as_str)
+    }
+
     /// Returns whether the pod does unfinished work for a Job or a similar controller.
     pub(crate) fn runs_job(&self) -> bool {
         let has_job = matches!(self.controller, Controller::Job | Controller::Custom);
@@ -82,7 +114,8 @@ impl TryFrom<Value> for Pod {
     type Error = serde_json::Error;
 
     fn try_from(json: Value) -> Result<Self, Self::Error> {
-        let view = project::pod(&PodSubset::deserialize(&json)?, false);
+        let subset = PodSubset::deserialize(&json)?;
+        let view = project::pod(&subset, false);
         let pod = belay_objects::Pod::deserialize(&json)?;
         let metadata = &pod.metadata;
 
@@ -98,6 +131,7 @@ impl TryFrom<Value> for Pod {
             .collect();
         let has_succeeded = pod.spec.runs_to_completion()
             && (view.phase == PodPhase::Succeeded || has_exited_with_zero(&json));
+        let status: Option<PodStatus> = Deserialize::deserialize(&json["status"])?;
         let pull = if is_pre_pull(&metadata.name, &metadata.labels) {
             let manifest = serde_json::from_value(json)?;
             Some(Box::new(Pull::of(&manifest)))
@@ -115,6 +149,7 @@ impl TryFrom<Value> for Pod {
             runs_to_completion: pod.runs_to_completion(),
             has_succeeded,
             stamp: stamp(&pod),
+            start: Start::of(&status.unwrap_or_default(), pod.status.last_start_time()),
             labels: pod.metadata.labels,
             finalizers: pod.metadata.finalizers,
         })

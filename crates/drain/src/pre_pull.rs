@@ -1,4 +1,5 @@
-//! The pod that pulls a replacement's images, and what its kubelet reports. `machine::pre_pulls` steers it.
+//! The pods that pull a replacement's images or test a node, and what their kubelets report. `machine::pre_pulls` steers
+//! them.
 
 pub(crate) mod images;
 pub(crate) mod manifest;

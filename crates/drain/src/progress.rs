@@ -69,6 +69,9 @@ pub(crate) struct Series {
     /// The control plane nodes that were Ready before the first attempt. Empty if the run selects only workers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) control_plane: BTreeSet<String>,
+    /// The workloads that the run is moving, or that have not recovered from that yet.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) awaited: BTreeMap<WorkloadId, Recovery>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,9 +90,29 @@ pub(crate) struct Record {
     /// The start of each ongoing outage that the node's drain has caused.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) down_since: BTreeMap<WorkloadId, Timestamp>,
+    /// A run has cordoned the node after its maintenance, because it was not healthy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cordoned_as_broken: bool,
     /// Set directly before `--exec` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) residents: Option<Residents>,
+}
+
+/// What a workload must get back after its evictions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Recovery {
+    /// The latest node that has lost its pods.
+    pub(crate) node: String,
+    /// The highest number of its pods that have served together.
+    pub(crate) pods: u32,
+    /// The [`Pod::revision`](crate::pod::Pod::revision) of each pod that served before it left.
+    pub(crate) revisions: BTreeSet<String>,
+    /// When the newest of its pods from before the evictions was created. Only a later pod is a replacement.
+    pub(crate) newest_pod: Option<Timestamp>,
+    /// The user has accepted that a replacement cannot be created or scheduled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_fail: bool,
 }
 
 impl Record {

@@ -201,6 +201,7 @@ impl Proposal {
                 self.plan = forecast(query).await?;
             }
             if self.earlier.is_some() {
+                self.ignore_maintained_nodes();
                 self.defer_quorum_check();
             }
 
@@ -235,6 +236,18 @@ impl Proposal {
         nodes
     }
 
+    /// Removes the findings of the nodes that only have to return. Their pods are not evicted again.
+    fn ignore_maintained_nodes(&mut self) {
+        let mut findings = std::mem::take(&mut self.plan.forecast.findings);
+        let is_maintained = |node: &String| {
+            let record = self.unfinished().get(node);
+            record.is_some_and(|record| record.step == Step::Maintained)
+        };
+        findings
+            .retain(|finding| finding.nodes.is_empty() || !finding.nodes.iter().all(is_maintained));
+        self.plan.forecast.findings = findings;
+    }
+
     /// Turns each unaccepted `ControlPlaneLost` finding into a warning, because a member that an earlier attempt has
     /// rebooted or replaced can still be starting. The forecast before each node checks the quorum again, and the run
     /// waits for it.
@@ -261,7 +274,9 @@ impl Proposal {
             .filter(|finding| finding.severity == Severity::Blocked && !awaits_pods(finding))
             .flat_map(|finding| &finding.nodes);
         let is_in_maintenance = |node: &String| {
-            self.unfinished().contains_key(node) && plan.unreachable_nodes.contains(node)
+            self.unfinished().get(node).is_some_and(|record| {
+                record.step == Step::Maintained || plan.unreachable_nodes.contains(node)
+            })
         };
 
         blocked

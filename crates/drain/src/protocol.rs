@@ -4,7 +4,7 @@ use belay_cluster::apply::ApplyError;
 use belay_decide::action::Detachment;
 use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use belay_decide::view::{DeploymentView, ObjectRef, ReplicaSetView};
-use belay_forecast::WorkloadId;
+use belay_forecast::{PlannedPrePull, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
 use jiff::Timestamp;
@@ -121,6 +121,8 @@ pub(crate) enum Request {
         now: Timestamp,
     },
     GetJobFailure(WorkloadId),
+    /// Reads the kubelet's Events about a pod.
+    GetSandbox(ObjectRef),
     Detach {
         pod: ObjectRef,
         detachment: Detachment,
@@ -134,7 +136,7 @@ pub(crate) enum Request {
     /// Returns a detached pod to its ReplicaSet.
     Return(ObjectRef),
     Evict(ObjectRef),
-    /// A request for the pre-pull pod with this `NAMESPACE/NAME`.
+    /// A request for the pre-pull pod or the test pod with this `NAMESPACE/NAME`.
     PrePull {
         name: String,
         request: PrePullRequest,
@@ -154,19 +156,12 @@ pub(crate) enum Request {
 
 #[derive(Clone, Debug)]
 pub(crate) enum PrePullRequest {
-    /// Checks the user's permissions, and reads the pod that will move.
-    Prepare {
-        pod: String,
-        workload: WorkloadId,
-    },
+    /// Checks the user's permissions, and finds out what the replacement of the pod will be.
+    Prepare(PlannedPrePull),
+    /// A dry run also checks the permission to delete the pod.
     Create {
         manifest: Box<Manifest>,
         is_dry_run: bool,
-    },
-    GetStart,
-    /// Whether the kubelet has started a pull of this image that has not failed.
-    GetRetry {
-        image: String,
     },
     FindCopies {
         image: String,
@@ -209,14 +204,23 @@ pub(crate) enum Reply {
     Original(Box<Original>),
     /// A new pod, with the changes of admission.
     Admitted(Box<Manifest>),
-    /// Whether an Event reports that the kubelet has started a pull.
-    PullStart(bool),
+    Sandbox(Sandbox),
     /// The nodes whose status lists an image.
     Copies(Vec<String>),
     /// A write to a pod has succeeded.
     Written,
     Plan(Box<DrainPlan>),
     Exited(CommandStatus),
+}
+
+/// What the kubelet's Events show about a pod's sandbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sandbox {
+    Created,
+    Failed,
+    /// The kubelet still waits for a volume.
+    Untried,
+    Unknown,
 }
 
 /// How a command has ended.

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::Controller;
 use belay_core::taints::tolerates;
@@ -23,6 +23,9 @@ pub(crate) struct Residents {
     boot_id: Option<String>,
     /// The [`Pod::stamp`] of each ready pod, by [`identity`].
     pods: BTreeMap<WorkloadId, String>,
+    /// The node's failing conditions, which the maintenance therefore has not caused.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    conditions: BTreeSet<String>,
 }
 
 /// A workload without a ready pod on the node.
@@ -55,6 +58,16 @@ impl Residents {
                 self.pods.insert(identity(pod), pod.stamp.clone());
             }
         }
+    }
+
+    pub(crate) fn note_conditions(&mut self, node: &Node) {
+        self.conditions = node.failing_conditions().map(str::to_owned).collect();
+    }
+
+    /// Returns a failing condition that the node did not have before its maintenance.
+    pub(crate) fn new_condition(&self, node: &Node) -> Option<&'static str> {
+        node.failing_conditions()
+            .find(|condition| !self.conditions.contains(*condition))
     }
 
     pub(crate) fn retain_agents(&mut self) {

@@ -19,7 +19,7 @@ pub(crate) struct Summary {
     pub(crate) cordoned: Vec<String>,
     /// The nodes that another client deleted before they were finished.
     pub(crate) deleted: Vec<String>,
-    /// The finished nodes that are not Ready or lack an agent, and the missing control plane nodes.
+    /// The finished nodes that are not healthy, and the missing control plane nodes.
     pub(crate) unhealthy: Vec<String>,
     /// The nodes whose `--exec` was terminated.
     pub(crate) interrupted_commands: Vec<String>,

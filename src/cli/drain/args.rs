@@ -72,7 +72,7 @@ pub(in crate::cli) struct DrainArgs {
     /// Evict the pods of this Deployment without a handover. '*' selects all. Can be repeated.
     #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',', value_parser = parse_deployment)]
     skip_handover: Vec<Deployments>,
-    /// Create no pod that pulls the images of a workload before it restarts. A missing image then does not stop the run.
+    /// Create no pod to pull images or to test a node. A missing image then does not stop the run.
     #[arg(long)]
     skip_pre_pull: bool,
     /// Assume that an autoscaler adds nodes for pods that fit nowhere.

@@ -31,7 +31,7 @@ pub(super) fn documented_rules() -> anyhow::Result<Vec<Value>> {
     rules_of("belay-drain")
 }
 
-pub(super) fn rules_of(name: &str) -> anyhow::Result<Vec<Value>> {
+fn rules_of(name: &str) -> anyhow::Result<Vec<Value>> {
     rules_in("../docs/examples/drain-role.yaml", name)
 }
 
@@ -50,6 +50,12 @@ impl Operator {
     /// Creates an account with the documented permissions.
     pub(super) async fn create(ns: &Namespace) -> anyhow::Result<Self> {
         Self::with_rules(ns, "operator", &documented_rules()?).await
+    }
+
+    /// Creates an account that also has the optional ClusterRole.
+    pub(super) async fn with_pre_pulls(ns: &Namespace) -> anyhow::Result<Self> {
+        let rules = [documented_rules()?, rules_of("belay-drain-pre-pull")?].concat();
+        Self::with_rules(ns, "operator", &rules).await
     }
 
     pub(super) async fn with_rules(

@@ -1,14 +1,17 @@
 //! The requests of a pre-pull, with and without their permissions.
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use belay_e2e::world::Namespace;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
+use futures::{StreamExt as _, TryStreamExt as _};
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use kube::api::{ListParams, WatchEvent, WatchParams};
 use serde_json::json;
 
-use super::operator::{Operator, documented_rules, rules_in, rules_of};
+use super::operator::{Operator, rules_in};
 use super::run::Run;
-use super::scene::{add_node, start_database, test};
+use super::scene::{add_node, create, patch, start_database, test};
+
+const LABEL: &str = "belay.dev/pre-pull";
 
 /// Drains the node of a single-replica StatefulSet, and checks that no pre-pull pod remains.
 async fn move_database(ns: &Namespace, operator: &Operator) -> anyhow::Result<Run> {
@@ -20,7 +23,7 @@ async fn move_database(ns: &Namespace, operator: &Operator) -> anyhow::Result<Ru
     run.exits_with(0).await?;
     run.event("Evicted", "db-0").await?;
 
-    let labeled = ListParams::default().labels("belay.dev/pre-pull");
+    let labeled = ListParams::default().labels(LABEL);
     let remaining = ns.api::<Pod>().list(&labeled).await?.items;
     ensure!(remaining.is_empty(), "{remaining:?}");
     Ok(run)
@@ -29,8 +32,7 @@ async fn move_database(ns: &Namespace, operator: &Operator) -> anyhow::Result<Ru
 #[test]
 fn replacement_starts_on_the_node_of_its_pre_pull() {
     test("pre-pull", async |ns: &Namespace| {
-        let rules = [documented_rules()?, rules_of("belay-drain-pre-pull")?].concat();
-        let operator = Operator::with_rules(ns, "operator", &rules).await?;
+        let operator = Operator::with_pre_pulls(ns).await?;
         let run = move_database(ns, &operator).await?;
 
         let workload = format!("StatefulSet/{}/db", ns.name());
@@ -43,6 +45,32 @@ fn replacement_starts_on_the_node_of_its_pre_pull() {
             run.event("PrePulled", "db-0").await?["message"] == target,
             "{run}"
         );
+        Ok(())
+    });
+}
+
+#[test]
+fn pre_pull_has_the_pull_secret_of_the_replacement() {
+    test("pull-secret", async |ns: &Namespace| {
+        let secret = |name: &str| json!({"imagePullSecrets": [{"name": name}]});
+        create::<ServiceAccount>(ns.api(), "db", secret("old")).await?;
+        let node = add_node(ns).await?;
+        start_database(ns, json!({"serviceAccountName": "db"})).await?;
+        patch::<ServiceAccount>(ns.api(), "db", secret("new")).await?;
+        ns.nodes(1).await?;
+
+        let operator = Operator::with_pre_pulls(ns).await?;
+        let labeled = WatchParams::default().labels(LABEL);
+        let mut events = ns.api::<Pod>().watch(&labeled, "0").await?.boxed();
+        let run = operator.drain(&[&node, "--accept=restarts"]).await?;
+        run.exits_with(0).await?;
+        run.event("PrePulled", "db-0").await?;
+
+        let Some(WatchEvent::Added(pod)) = events.try_next().await? else {
+            bail!("the watch shows no pre-pull pod: {run}");
+        };
+        let secrets = json!(pod)["spec"]["imagePullSecrets"].take();
+        ensure!(secrets == json!([{"name": "new"}]), "{secrets}");
         Ok(())
     });
 }

@@ -222,7 +222,7 @@ where
 }
 
 /// Renews the Leases of the nodes continuously, so that a run does not wait 10 seconds for each.
-pub(super) fn renew_leases(ns: &Namespace, nodes: &[String]) -> AbortOnDropHandle<()> {
+pub(crate) fn renew_leases(ns: &Namespace, nodes: &[String]) -> AbortOnDropHandle<()> {
     let leases = Api::<Lease>::namespaced(ns.client(), "kube-node-lease");
     let nodes = nodes.to_vec();
     AbortOnDropHandle::new(tokio::spawn(async move {

@@ -45,11 +45,9 @@ impl WorkloadObservation<'_> {
     }
 }
 
-/// What a drain remembers about a workload.
+/// What one node's drain remembers about a workload.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RecoveryWatch {
-    /// The highest number of ready pods before a drain. A pod that was broken before the drain is not awaited.
-    most_serving: u32,
     /// The highest number of ready and newly starting pods during the current drain.
     most_ready: u32,
     started_at: Option<Timestamp>,
@@ -125,49 +123,42 @@ impl Replacement {
     }
 }
 
+/// Returns what the workload lacks without the pods that the drain removes, or `None` if it has `needed` available
+/// pods, or all its replicas.
+pub fn shortage<'a>(
+    needed: u32,
+    seen: &WorkloadObservation<'a>,
+    patience: Patience,
+    now: Timestamp,
+) -> Option<Shortage<'a>> {
+    let (available, unavailable): (Vec<&PodView>, Vec<&PodView>) = seen
+        .others
+        .iter()
+        .partition(|pod| pod.is_available(seen.min_ready_seconds, now));
+    let available = available.len() as u32;
+    let needed = needed.min(seen.replicas.unwrap_or(u32::MAX));
+    if available >= needed {
+        return None;
+    }
+
+    let newest = unavailable
+        .into_iter()
+        .max_by_key(|pod| (pod.created_at, !pod.unschedulable));
+    let replacement = match newest {
+        Some(pod) if pod.node.is_some() && pod.problem.is_some() => Replacement::Broken,
+        Some(pod) if !pod.unschedulable => Replacement::Starting,
+        None if seen.replicas.is_none() => Replacement::Unknown,
+        _ => Replacement::Stuck,
+    };
+    Some(Shortage {
+        available,
+        needed,
+        newest,
+        prospect: replacement.prospect(patience),
+    })
+}
+
 impl RecoveryWatch {
-    /// Starts the drain of another node, before which the workload has this many ready pods.
-    pub fn start_node(&mut self, ready: u32) {
-        *self = Self {
-            most_serving: self.most_serving.max(ready),
-            ..Self::default()
-        };
-    }
-
-    /// Returns what the workload lacks without the pods that the drain removes, or `None` if it has recovered.
-    pub fn shortage<'a>(
-        &self,
-        seen: &WorkloadObservation<'a>,
-        patience: Patience,
-        now: Timestamp,
-    ) -> Option<Shortage<'a>> {
-        let (available, unavailable): (Vec<&PodView>, Vec<&PodView>) = seen
-            .others
-            .iter()
-            .partition(|pod| pod.is_available(seen.min_ready_seconds, now));
-        let available = available.len() as u32;
-        let needed = self.most_serving.min(seen.replicas.unwrap_or(u32::MAX));
-        if available >= needed {
-            return None;
-        }
-
-        let newest = unavailable
-            .into_iter()
-            .max_by_key(|pod| (pod.created_at, !pod.unschedulable));
-        let replacement = match newest {
-            Some(pod) if pod.node.is_some() && pod.problem.is_some() => Replacement::Broken,
-            Some(pod) if !pod.unschedulable => Replacement::Starting,
-            None if seen.replicas.is_none() => Replacement::Unknown,
-            _ => Replacement::Stuck,
-        };
-        Some(Shortage {
-            available,
-            needed,
-            newest,
-            prospect: replacement.prospect(patience),
-        })
-    }
-
     /// Records an observation. The workload is stalled if, for longer than `patience`, its number of ready pods has not
     /// changed and no pod has made progress.
     pub fn observe(

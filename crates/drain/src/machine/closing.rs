@@ -11,7 +11,6 @@ use super::context::Context;
 use super::node_run::{NodeRun, UNDO_LIMIT};
 use super::pause::{Flow, Pause, Timer};
 use super::pre_pulls::PrePulls;
-use super::replacements::AwaitedWorkload;
 use super::requests::Freshness;
 use super::{health, summarize};
 use crate::consent::outlasts_run;
@@ -42,7 +41,7 @@ enum Stage {
 pub(super) struct Closing {
     stage: Stage,
     pub(super) timer: Timer,
-    /// No node remains, and the finished ones were healthy when they were last checked.
+    /// The last checks have passed, so the records are no longer needed.
     is_complete: bool,
     /// The nodes with a record of this command.
     recorded: Vec<String>,
@@ -154,15 +153,15 @@ impl Closing {
     }
 
     /// Returns why a stage that is not complete must end.
-    fn expiry(&self, cx: &Context<'_>) -> Option<Stop> {
+    fn expiry(&self, cx: &mut Context<'_>) -> Option<Stop> {
         let elapsed = self.timer.elapsed(cx.now);
         if self.stage == Stage::LastChecks {
             if !cx.timeout.is_exceeded(elapsed) {
                 return None;
             }
-            let cause = self.timer.cause();
-            let message = cx.timeout.message("the wait after the last node", &cause);
-            return Some(Stop::TimedOut(message));
+            let subject = "the wait after the last node";
+            let message = cx.timeout.message(subject, &self.timer.cause());
+            return health::stop_for_defects(cx, subject).or(Some(Stop::TimedOut(message)));
         }
 
         let is_best_effort = matches!(self.stage, Stage::DeletingPrePulls | Stage::Summarizing)
@@ -211,29 +210,22 @@ impl Closing {
     /// was skipped, or an outage continues that was not accepted.
     fn await_last_checks(&mut self, cx: &mut Context<'_>) -> Flow {
         if cx.stop.is_some() {
-            self.is_complete = false;
             return Ok(());
         }
 
-        let health = health::await_healthy(cx);
-        if !matches!(health, Err(Pause::Pending)) {
-            self.is_complete = health.is_ok();
-        }
-        health?;
-
+        health::await_healthy(cx)?;
         await_replacements(cx, self.timer.elapsed(cx.now))?;
 
-        match cx.summary.skipped.len() {
-            0 => Ok(()),
-            count => Err(Pause::failed(format!(
-                "--skip-blocked skipped {}",
-                counted(count, "node")
-            ))),
+        if !cx.summary.skipped.is_empty() {
+            let nodes = counted(cx.summary.skipped.len(), "node");
+            return Err(Pause::failed(format!("--skip-blocked skipped {nodes}")));
         }
+
+        self.is_complete = true;
+        Ok(())
     }
 
-    /// Finds the records of this command. If there are several and no node was skipped, the first one marks the run as
-    /// complete.
+    /// Finds the records of this command. If there are several, the first one marks the run as complete.
     fn mark_completion(&mut self, cx: &mut Context<'_>) -> Flow {
         cx.read(Request::ListNodes, Freshness::Since(self.timer.since))?;
         let is_own = |record: Record| record.series.command == cx.series.command;
@@ -244,9 +236,7 @@ impl Closing {
             .map(|node| node.name().to_owned())
             .collect();
 
-        if let [first, _, ..] = self.recorded.as_slice()
-            && cx.summary.skipped.is_empty()
-        {
+        if let [first, _, ..] = self.recorded.as_slice() {
             cx.set_record(first, &Record::at(Step::Completed));
         }
         Ok(())
@@ -309,23 +299,12 @@ fn release_claims(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Stage {
 
 /// Waits for the replacements of the evicted pods. Fails if an outage that was not accepted outlasts that wait.
 fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
-    let Some(last_node) = cx.summary.finished.last().cloned() else {
-        return Ok(());
-    };
     cx.await_watches()?;
     let awaited = &cx.replacements.awaited;
     let down = unaccepted_outages(cx);
 
-    // No further node depends on the last node's replacements, so only an unaccepted outage justifies a long wait
-    // for them. The short wait completes the summary.
-    let is_from_last_node = |one: &AwaitedWorkload| {
-        one.finished
-            .as_ref()
-            .is_some_and(|(node, _)| *node == last_node)
-    };
-    let is_required = awaited
-        .iter()
-        .any(|one| down.contains(&one.workload) || !is_from_last_node(one));
+    // For a workload that may stay down, a short wait completes the summary.
+    let is_required = awaited.iter().any(|one| !may_stay_down(cx, &one.workload));
     if !awaited.is_empty() && (is_required || waited <= STALL_WAIT) {
         let waits = awaited.iter().map(|one| one.wait.clone()).collect();
         return Err(Pause::Waiting(waits));
@@ -338,10 +317,7 @@ fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
         )));
     }
     if !awaited.is_empty() {
-        cx.warn(
-            &last_node,
-            "some replacement pods are not available yet".to_owned(),
-        );
+        cx.warn_about_run("some replacement pods are not available yet".to_owned());
     }
     Ok(())
 }

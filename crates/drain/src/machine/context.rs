@@ -58,8 +58,14 @@ pub(super) struct Context<'a> {
     pub(super) replacements: Replacements,
     /// The pre-pulls that nodes have requested in this step.
     pub(super) new_pre_pulls: Vec<PrePullOrder>,
-    /// The workloads whose evictions wait for a pre-pull, each with a description of the wait.
-    pub(super) awaited_images: BTreeMap<WorkloadId, String>,
+    /// The workloads whose evictions wait for a pre-pull.
+    pub(super) awaited_images: BTreeMap<WorkloadId, ImageWait>,
+    /// How many pre-pull pods and test pods the run has named.
+    pub(super) own_pods: usize,
+    /// Those that have become obsolete in this step, by `NAMESPACE/NAME`.
+    pub(super) obsolete_pods: Vec<String>,
+    /// A finished node has got no test pod.
+    pub(super) has_omitted_test: bool,
 
     /// The nodes that are draining or in maintenance. It is derived from their phases.
     pub(super) in_progress: Vec<String>,
@@ -67,6 +73,10 @@ pub(super) struct Context<'a> {
     pub(super) queued: Vec<String>,
     /// The nodes that are back from their maintenance, in this attempt or an earlier one.
     pub(super) maintained: BTreeMap<String, Residents>,
+    /// Since when one of those is not healthy.
+    pub(super) unhealthy_since: Option<Timestamp>,
+    /// Those that this attempt has cordoned, because they did not become healthy.
+    pub(super) broken: BTreeSet<String>,
     /// `--exec` has succeeded for a node in this attempt, and that node is back.
     pub(super) has_proven_command: bool,
 
@@ -87,6 +97,13 @@ pub(super) struct PrePullOrder {
     pub(super) started_at: Timestamp,
     /// The workloads that the node hands over.
     pub(super) handovers: BTreeSet<WorkloadId>,
+}
+
+/// Why the evictions of a workload wait for its pre-pull.
+pub(super) struct ImageWait {
+    pub(super) message: String,
+    /// The pull has had an error, so even a pod that is down remains.
+    pub(super) is_required: bool,
 }
 
 /// Returns the series of the earlier attempt, or a new one.
@@ -141,9 +158,14 @@ impl<'a> Context<'a> {
             replacements: Replacements::default(),
             new_pre_pulls: Vec::new(),
             awaited_images: BTreeMap::new(),
+            own_pods: 0,
+            obsolete_pods: Vec::new(),
+            has_omitted_test: false,
             in_progress: Vec::new(),
             queued: Vec::new(),
             maintained: BTreeMap::new(),
+            unhealthy_since: None,
+            broken: BTreeSet::new(),
             has_proven_command: false,
             signal: None,
             stop: None,
@@ -159,7 +181,7 @@ impl<'a> Context<'a> {
         context
     }
 
-    /// Takes over the finished nodes and the outages of an earlier attempt.
+    /// Takes over the finished nodes, the awaited replacements and the outages of an earlier attempt.
     fn continue_earlier_attempt(&mut self) {
         for name in &self.proposal.finished {
             self.maintained.insert(name.clone(), Residents::default());
@@ -171,6 +193,16 @@ impl<'a> Context<'a> {
         for (name, record) in &earlier.finished_records {
             let residents = record.residents.clone().unwrap_or_default();
             self.maintained.insert(name.clone(), residents);
+        }
+
+        for (workload, recovery) in &earlier.series.awaited {
+            if self.options.consent.covers(workload) {
+                continue;
+            }
+            self.replacements.resume(workload, recovery);
+            if !self.proposal.plan.nodes.contains(&recovery.node) {
+                self.replacements.finish_node(&recovery.node, self.now);
+            }
         }
 
         let outages = &mut self.cache.earlier_outages;
@@ -206,6 +238,14 @@ impl<'a> Context<'a> {
         match &self.watch_problem {
             Some(problem) => Err(Pause::waiting(problem)),
             None => Ok(()),
+        }
+    }
+
+    pub(super) fn update_replacements(&mut self) {
+        if self.await_watches().is_ok() {
+            self.replacements
+                .update(&self.cache, self.has_exec(), self.server_time());
+            self.series.awaited = self.replacements.outstanding();
         }
     }
 

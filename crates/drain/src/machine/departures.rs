@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use belay_core::PodPhase;
+use belay_core::{PodPhase, quorum};
 use belay_decide::drain::DEFAULT_ABANDON_AFTER;
 use belay_decide::order::recheck::{Announcement, Expectation};
 use belay_decide::order::{self, AcceptedHarm, Handover, Peers, Readiness, State, Step};
@@ -64,6 +64,8 @@ pub(super) struct PodDecision {
     pub(super) by_webhook: bool,
     /// The pod's replacement cannot start before the node returns.
     pub(super) is_pinned: bool,
+    /// The workload is down, or lacks its majority, until the pod's replacement is ready.
+    pub(super) causes_outage: bool,
     /// The pod is evicted without its announced handover, because its workload has no ready pod to protect.
     pub(super) omits_handover: bool,
 }
@@ -149,33 +151,28 @@ fn awaits_job(cx: &Context<'_>, plan: &NodePlan, id: &WorkloadId, pod: &Pod) -> 
     pod.runs_job() && !is_accepted
 }
 
-/// Starts to follow the recovery of a pod's workload. A pod that is unready, runs to completion or is not replaced does
-/// not raise the number of pods that the run waits for.
+/// Starts to follow the recovery of a pod's workload. The run waits for no pod that runs to completion or is not replaced.
 fn expect_replacement(cx: &mut Context<'_>, plan: &NodePlan, pod: &Pod) {
+    let workload = &pod.workload;
     let planned = plan.handovers.pods.get(&pod.name());
     let is_replaced = planned.is_some_and(|planned| planned.is_replaced) && !pod.runs_to_completion;
-    if is_replaced {
-        cx.cache.track_outages(&pod.workload);
-    }
 
-    let ready = if is_replaced && pod.is_ready() {
-        cx.cache.ready_pods(&pod.workload)
-    } else {
-        0
-    };
-    let may_fail = plan.findings.iter().any(|finding| {
-        finding.workload == pod.workload
+    let is_announced = plan.findings.iter().any(|finding| {
+        finding.workload == *workload
             && matches!(
                 finding.reason,
                 FindingReason::NoNodeForReplacement | FindingReason::ReplacementRejected
             )
     });
+    // A forecast has no such finding for a pod that is unready at that moment.
+    let needs_cordoned_node = !cx.has_exec() && plan.handovers.stranded.contains(workload);
 
     cx.replacements.departing.insert(pod.uid().to_owned());
-    let moved = cx.replacements.moved(&pod.workload, &plan.node);
-    moved.watch.start_node(ready as u32);
-    if may_fail {
-        moved.may_fail = true;
+    let moved = cx.replacements.moved(workload, &plan.node);
+    moved.recovery.may_fail |= is_announced || needs_cordoned_node;
+    if is_replaced {
+        moved.start_node(cx.cache.active_pods(workload));
+        cx.cache.track_outages(workload);
     }
 }
 
@@ -361,7 +358,15 @@ impl Departures {
             let view = departure.view;
             let workload = &self.workloads[view.workload];
             let is_running = view.state == State::Running && departure.pod.view.is_active();
+            let order::Workload {
+                members, recovery, ..
+            } = workloads[view.workload];
+            let required = quorum::majority(members as usize).unwrap_or(1);
+            let serves = matches!(view.readiness, Readiness::Ready | Readiness::Interrupted);
             decisions.push(PodDecision {
+                causes_outage: step == Step::Evict
+                    && serves
+                    && (recovery.ready as usize) < required,
                 pod: Rc::clone(&departure.pod),
                 workload: workload.id.clone(),
                 step,

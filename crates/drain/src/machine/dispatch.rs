@@ -2,7 +2,6 @@
 
 mod staleness;
 
-use belay_core::taints::{NOT_READY, UNREACHABLE};
 use belay_decide::order::nodes::Window;
 use belay_forecast::Progress;
 use jiff::{SignedDuration, Timestamp};
@@ -121,7 +120,10 @@ impl Dispatcher {
         match skippable {
             Some(node) if self.is_blocked && cx.options.skip_blocked => node.skip(cx, &cause),
             _ if self.is_blocked => cx.stop(&self.node, Stop::Refused(message)),
-            _ => cx.stop(&self.node, Stop::TimedOut(message)),
+            _ => {
+                let stop = health::stop_for_defects(cx, &subject);
+                cx.stop(&self.node, stop.unwrap_or(Stop::TimedOut(message)));
+            }
         }
         self.reset(cx);
     }
@@ -143,7 +145,7 @@ impl Dispatcher {
                 StartAttempt::Due(time) if cx.now < *time => return Err(Pause::Pending),
                 StartAttempt::Due(_) => {
                     self.node.clone_from(&next.node);
-                    start_attempt(cx, &next)?
+                    start_attempt(cx, nodes, &next)?
                 }
                 StartAttempt::Until(node) => {
                     let is_still_next = *node == next.node;
@@ -324,6 +326,8 @@ fn cordon_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
         health::await_healthy(cx)?;
         node.cordon_for_jobs(cx);
         cordon_queue(cx, nodes);
+        // A forecast that has already started counts on that node's capacity.
+        return Err(Pause::IDLE);
     }
     Ok(())
 }
@@ -342,18 +346,19 @@ fn cordon_queue(cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
 }
 
 /// Stops the run for a replacement that has not become available within `--timeout`.
-fn check_overdue_replacements(cx: &Context<'_>) -> Flow {
-    for awaited in &cx.replacements.awaited {
-        if let Some((node, waited)) = &awaited.finished
-            && cx.timeout.is_exceeded(*waited)
-        {
-            let message = cx
-                .timeout
-                .message(&format!("node {node}"), &awaited.wait.to_string());
-            return Err(Pause::Stop(Stop::TimedOut(message)));
-        }
-    }
-    Ok(())
+fn check_overdue_replacements(cx: &mut Context<'_>) -> Flow {
+    let overdue = cx.replacements.awaited.iter().find_map(|awaited| {
+        let (node, waited) = awaited.finished.as_ref()?;
+        let is_overdue = cx.timeout.is_exceeded(*waited);
+        is_overdue.then(|| (format!("node {node}"), awaited.wait.to_string()))
+    });
+    let Some((subject, cause)) = overdue else {
+        return Ok(());
+    };
+
+    let stop = health::stop_for_defects(cx, &subject)
+        .unwrap_or_else(|| Stop::TimedOut(cx.timeout.message(&subject, &cause)));
+    Err(Pause::Stop(stop))
 }
 
 /// Waits until the nodes in progress allow another one to start.
@@ -401,12 +406,15 @@ fn await_failing_replacements(cx: &mut Context<'_>) -> Flow {
     Err(Pause::Waiting(waits))
 }
 
-/// Waits until the finished nodes are healthy and can take pods, and then starts `--until` or the forecast.
-fn start_attempt(cx: &mut Context<'_>, next: &Recheck) -> Flow<StartAttempt> {
+/// Waits until the finished nodes are healthy, and then starts `--until` or the forecast.
+fn start_attempt(cx: &mut Context<'_>, nodes: &[NodeRun], next: &Recheck) -> Flow<StartAttempt> {
+    // The forecast must see the cordon for Jobs.
+    if let Some(node) = nodes.iter().find(|node| node.phase == Phase::AwaitingJobs) {
+        cx.marks(&node.name).await_written()?;
+    }
     health::await_healthy(cx)?;
     // A forecast fails for a deleted node.
     cx.refresh_nodes()?;
-    await_recovered_capacity(cx)?;
 
     if cx.options.until.is_none() {
         return Ok(StartAttempt::Forecast(next.clone()));
@@ -419,25 +427,6 @@ fn start_attempt(cx: &mut Context<'_>, next: &Recheck) -> Flow<StartAttempt> {
     };
     cx.requests.send(request, cx.now);
     Ok(StartAttempt::Until(next.node.clone()))
-}
-
-/// A finished node that is Ready again keeps its taints for a moment. A forecast would find no node for a handover.
-///
-/// `NodeRun::await_untainted` waits only once, before its node is finished. This also covers a node that was not Ready
-/// later, and the nodes of an earlier attempt.
-fn await_recovered_capacity(cx: &Context<'_>) -> Flow {
-    let tainted = cx
-        .maintained
-        .keys()
-        .filter_map(|name| cx.nodes.get(name))
-        .find(|node| node.is_ready() && node.has_any_taint(&[NOT_READY, UNREACHABLE]));
-    match tainted {
-        Some(node) => Err(Pause::waiting(format!(
-            "finished node {} still has the taint of a node that is not Ready",
-            node.name()
-        ))),
-        None => Ok(()),
-    }
 }
 
 fn await_until(cx: &Context<'_>, node: &str) -> Flow {
@@ -458,6 +447,17 @@ fn await_until(cx: &Context<'_>, node: &str) -> Flow {
 
 fn await_verdict(cx: &mut Context<'_>, recheck: &mut Recheck) -> Flow<Verdict> {
     let verdict = recheck.verdict(cx)?;
+
+    // The forecast can lack a pod that a node in progress has evicted meanwhile.
+    let missing_before = &recheck.progress.missing_pods;
+    let mut awaited = cx.replacements.awaited.iter();
+    let is_outdated = awaited.any(|one| !missing_before.contains_key(&one.workload));
+    if is_outdated && !cx.in_progress.is_empty() && matches!(verdict, Verdict::Drain(_)) {
+        recheck.progress.missing_pods = recheck::progress(cx).missing_pods;
+        recheck.since = cx.now;
+        return Err(Pause::Pending);
+    }
+
     // A finished node can have failed during the forecast.
     health::await_healthy(cx)?;
     Ok(verdict)

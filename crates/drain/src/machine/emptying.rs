@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use belay_core::eviction::Controller;
 use belay_forecast::{WorkloadId, label_matcher};
-use jiff::Timestamp;
 
 use self::arrivals::Arrivals;
 use self::completion::Completion;
@@ -39,8 +38,6 @@ pub(super) struct Emptying {
     /// The workloads with a pod whose eviction or handover has started.
     pub(super) moved: BTreeSet<WorkloadId>,
     deregistration: Deregistration,
-    /// Since when an unhealthy node has held the pinned pods or the command.
-    pub(super) held_since: Option<Timestamp>,
     completion: Option<Completion>,
 }
 
@@ -161,7 +158,7 @@ impl Emptying {
         // After a crash, that wait starts again while the pinned pods are down. Check the finished nodes now, so that
         // the minute for which an unhealthy one can hold this node overlaps that wait.
         if matches!(clearance, Err(Pause::Waiting(_))) && !record.stranded.is_empty() {
-            clearance = self.await_healthy_nodes(cx);
+            clearance = health::await_healthy(cx);
         }
 
         match clearance {
@@ -197,17 +194,7 @@ impl Emptying {
             ));
         }
         self.await_load_balancers(cx)?;
-        self.await_healthy_nodes(cx)
-    }
-
-    fn await_healthy_nodes(&mut self, cx: &mut Context<'_>) -> Flow {
-        let health = health::await_healthy(cx);
-        match health {
-            Ok(()) => self.held_since = None,
-            Err(Pause::Waiting(_)) => self.held_since = self.held_since.or(Some(cx.now)),
-            Err(Pause::Pending | Pause::Stop(_)) => {}
-        }
-        health
+        health::await_healthy(cx)
     }
 
     /// Returns the running Jobs if nothing else is in progress: no other pod can leave, and the moved ones have recovered.

@@ -13,6 +13,7 @@ use belay_forecast::{PlannedHandover, WorkloadId};
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
+use super::health;
 use super::pause::{Flow, Pause};
 use super::requests::{Failure, Freshness, RETRY_INTERVAL, Subject};
 use crate::event::EventKind;
@@ -43,8 +44,9 @@ struct Handover {
     refused: Option<String>,
     /// Since when no pod has an open hold or an available replacement.
     idle_since: Option<Timestamp>,
-    /// Another workload was down during the handover. The replacement may need it, so a stall does not stop the run.
-    has_overlapped_outage: bool,
+    /// Another workload was down during the handover, or a finished node was unhealthy. That can explain a stall,
+    /// which then does not stop the run.
+    may_stall: bool,
 }
 
 /// Explains how to continue without the handover of a Deployment.
@@ -140,8 +142,8 @@ impl Handovers {
     /// Takes the next step for the workloads of the pods with these UIDs.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, running: &BTreeSet<String>) -> Flow {
         for (workload, handover) in &mut self.0 {
-            if cx.replacements.has_outage() {
-                handover.has_overlapped_outage = true;
+            if cx.replacements.has_outage() || cx.unhealthy_since.is_some() {
+                handover.may_stall = true;
             }
             if !handover.pods.is_disjoint(running) {
                 handover.advance(cx, workload)?;
@@ -251,7 +253,7 @@ impl Handover {
     }
 
     /// Sends the requests that detach or return pods, and records the holds' status and the pods that can be evicted.
-    /// Fails if a hold is no longer on track, unless the handover has overlapped an outage.
+    /// Fails if a hold is no longer on track, unless the handover may stall.
     fn perform(
         &mut self,
         cx: &mut Context<'_>,
@@ -261,7 +263,8 @@ impl Handover {
         for action in actions {
             match action {
                 Action::UpdateHold { status, .. } if !standalone::is_on_track(&status) => {
-                    if !self.has_overlapped_outage {
+                    if !self.may_stall {
+                        health::await_healthy(cx)?;
                         return Err(cannot_continue(id, &status.message));
                     }
                     self.replaced.clear();

@@ -76,6 +76,10 @@ impl Marks {
         self.outstanding.exclusion = Some(is_excluded);
     }
 
+    pub(super) fn record(&self) -> Option<&Record> {
+        self.record.as_ref()
+    }
+
     pub(super) fn set_record(&mut self, record: Record) {
         if self.record.as_ref() != Some(&record) {
             self.outstanding.has_record = true;

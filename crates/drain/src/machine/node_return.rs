@@ -45,6 +45,8 @@ pub(super) struct NodeReturn {
     pub(super) ready_at: Timestamp,
     /// The node was seen Ready with its new boot ID.
     is_booted: bool,
+    /// Current statuses have shown that the residents are back.
+    has_residents: bool,
     /// The workloads that are not ready again.
     missing: Vec<WorkloadId>,
 }
@@ -126,6 +128,16 @@ impl NodeReturn {
         Ok(())
     }
 
+    /// Returns whether [`Self::await_residents`] has succeeded, and no reboot has appeared since.
+    pub(super) fn has_residents(
+        &self,
+        cx: &Context<'_>,
+        name: &str,
+        residents: &Residents,
+    ) -> bool {
+        self.has_residents && (self.is_booted || !has_rebooted(cx, name, residents))
+    }
+
     /// Waits until current statuses show that each resident is ready or has a waiver, or until the node is deleted. A
     /// resident that is not an agent can also have left the node.
     pub(super) fn await_residents(
@@ -136,6 +148,7 @@ impl NodeReturn {
         since: Timestamp,
     ) -> Flow {
         cx.await_watches()?;
+        self.has_residents = false;
         self.poll_lease(cx, name, Freshness::Polled(since, SLOW_POLL_INTERVAL))?;
         self.follow_statuses(cx, name, residents);
         if cx.nodes.is_deleted(name) {
@@ -181,6 +194,7 @@ impl NodeReturn {
         for warning in warnings {
             cx.warn(name, warning);
         }
+        self.has_residents = true;
         Ok(())
     }
 
@@ -205,9 +219,7 @@ impl NodeReturn {
             return None;
         }
         let flags = consent::accept_flags(self.missing.iter());
-        Some(format!(
-            "Repair the pods, and run the same command. To continue without them, add {flags}"
-        ))
+        Some(format!("To continue without those pods, add {flags}"))
     }
 }
 

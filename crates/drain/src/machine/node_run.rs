@@ -12,8 +12,10 @@ use self::withdrawal::Withdrawal;
 use super::context::Context;
 use super::departures::JobPods;
 use super::emptying::{Emptied, Emptying};
+use super::health;
 use super::node_return::NodeReturn;
 use super::pause::{Flow, Pause, Timer};
+use super::pre_pulls::NodeTest;
 use super::recheck::NodePlan;
 use crate::consent;
 use crate::event::{Event, EventKind, WaitMessage};
@@ -42,9 +44,9 @@ pub(super) enum Phase {
     Executed,
     /// It waits for its kubelet.
     Returning,
-    /// It is uncordoned, and waits for its agents.
+    /// It is uncordoned, and waits for its agents and its test pod.
     Verifying,
-    /// Its label and its taints are being removed.
+    /// Its label is being removed.
     Finishing,
     Finished,
     /// Its detached pods are being returned. It is then queued again, or skipped.
@@ -105,6 +107,7 @@ pub(super) struct NodeRun {
     jobs: JobPods,
     emptying: Emptying,
     node_return: NodeReturn,
+    test: NodeTest,
     withdrawal: Withdrawal,
 }
 
@@ -134,6 +137,7 @@ impl NodeRun {
             jobs: JobPods::new(),
             emptying: Emptying::default(),
             node_return: NodeReturn::default(),
+            test: NodeTest::default(),
             withdrawal: Withdrawal::default(),
         }
     }
@@ -157,6 +161,15 @@ impl NodeRun {
     }
 
     fn enter(&mut self, cx: &Context<'_>, phase: Phase) {
+        debug_assert!(
+            !matches!(
+                self.phase,
+                Phase::Finished | Phase::Skipped | Phase::Deleted
+            ),
+            "{} leaves the final phase {:?}",
+            self.name,
+            self.phase
+        );
         self.phase = phase;
         self.timer.waits.clear();
         if !phase.continues_timer() {
@@ -185,8 +198,8 @@ impl NodeRun {
             Phase::Executing => self.await_command(cx),
             Phase::Executed => self.record_success(cx),
             Phase::Returning => self.await_kubelet(cx),
-            Phase::Verifying => self.await_residents(cx),
-            Phase::Finishing => self.await_untainted(cx),
+            Phase::Verifying => self.await_health(cx),
+            Phase::Finishing => self.record_finish(cx),
             Phase::Withdrawing { is_skipped } => {
                 self.undo(cx)?;
                 Ok(self.end_withdrawal(cx, is_skipped))
@@ -196,7 +209,7 @@ impl NodeRun {
     }
 
     /// Returns why a phase that is not complete must end.
-    fn expiry(&self, cx: &Context<'_>) -> Option<Stop> {
+    fn expiry(&self, cx: &mut Context<'_>) -> Option<Stop> {
         if !self.phase.is_in_progress() {
             return None;
         }
@@ -217,15 +230,28 @@ impl NodeRun {
         cx.timeout.is_exceeded(elapsed).then(|| self.timed_out(cx))
     }
 
-    fn timed_out(&self, cx: &Context<'_>) -> Stop {
+    fn timed_out(&self, cx: &mut Context<'_>) -> Stop {
+        let subject = format!("node {}", self.name);
+        if matches!(self.phase, Phase::Draining | Phase::Drained)
+            && let Some(stop) = health::stop_for_defects(cx, &subject)
+        {
+            return stop;
+        }
+
         let advice = match self.phase {
             Phase::Draining | Phase::Drained => self.emptying.advice(),
             Phase::Executing => Some("Belay sent it SIGTERM, so check what it has done".to_owned()),
-            Phase::Verifying => self.node_return.advice(),
+            Phase::Verifying => {
+                cx.cordon_as_broken(&self.name);
+                let advice = health::advice([&self.name]);
+                Some(match self.node_return.advice() {
+                    Some(alternative) => format!("{advice}. {alternative}"),
+                    None => advice,
+                })
+            }
             _ => None,
         };
 
-        let subject = format!("node {}", self.name);
         let message = cx.timeout.message(&subject, &self.timer.cause());
         Stop::TimedOut(match advice {
             Some(advice) => format!("{message}. {advice}"),
@@ -255,6 +281,7 @@ impl NodeRun {
                 .with("another client deleted the Node");
             cx.events.push(event);
             cx.summary.deleted.push(self.name.clone());
+            cx.replacements.finish_node(&self.name, cx.server_time());
             return Ok(Phase::Deleted);
         }
 
@@ -262,6 +289,7 @@ impl NodeRun {
             cx.await_watches()?;
             self.claim(cx);
             self.expect_stranded_pods(cx);
+            self.store_record(cx);
             return Ok(Phase::Returning);
         }
 
@@ -289,9 +317,8 @@ impl NodeRun {
     /// Removes the node's pods, and then starts its command if there is one. Queues the node again if a late pod cannot
     /// leave, or if an evicted pod has waited too long for the command to start.
     fn drain(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
-        let is_held_too_long = self
-            .emptying
-            .held_since
+        let is_held_too_long = cx
+            .unhealthy_since
             .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
         if is_held_too_long && self.strands_pods(cx) {
             return self.requeue(cx, "its command cannot start, and an evicted pod needs it");
@@ -321,7 +348,7 @@ impl NodeRun {
         Phase::Finished
     }
 
-    /// Keeps the ongoing outages in the record, for the summary of a later attempt.
+    /// Keeps the ongoing outages in the record, for a later attempt.
     fn record_outages(&mut self, cx: &mut Context<'_>) {
         let is_recorded = self.phase == Phase::Finished
             || (self.holder == ClaimHolder::ThisRun && self.phase != Phase::Skipped);
@@ -352,24 +379,29 @@ impl NodeRun {
 
     /// Lets the run wait for the pods that an earlier attempt has evicted.
     fn expect_stranded_pods(&self, cx: &mut Context<'_>) {
+        cx.replacements.resume_node(&self.name);
+
+        // The records of version 0.6.0 have only these.
         for workload in &self.record.stranded {
             let has_pending_pod = cx
                 .cache
                 .active_pods(workload)
                 .any(|pod| pod.view.phase == PodPhase::Pending);
-            if has_pending_pod {
+            if has_pending_pod && !cx.replacements.is_unrecovered(workload) {
                 let expected_pods = cx.cache.ready_pods(workload) as u32 + 1;
-                let moved = cx.replacements.moved(workload, &self.name);
-                moved.watch.start_node(expected_pods);
-                moved.may_fail = true;
+                let recovery = &mut cx.replacements.moved(workload, &self.name).recovery;
+                recovery.pods = recovery.pods.max(expected_pods);
+                recovery.may_fail = true;
             }
         }
+        cx.update_replacements();
     }
 }
 
 /// What the dispatcher does with a queued node.
 impl NodeRun {
     pub(super) fn start(&mut self, cx: &mut Context<'_>, plan: NodePlan) {
+        debug_assert!(cx.stop.is_none(), "{} starts after the stop", self.name);
         self.occupy(cx);
         self.expect_stranded_pods(cx);
         self.jobs.clear();
@@ -444,8 +476,9 @@ impl NodeRun {
             && !self.has_started_command()
     }
 
-    /// Returns whether the node is back from its maintenance, but is not Ready or lacks an agent.
+    /// Returns whether the node is back from its maintenance, but is not Ready, lacks an agent, or was found broken.
     pub(super) fn is_unhealthy(&self, cx: &Context<'_>) -> bool {
-        self.phase == Phase::Verifying && self.node_return.is_unhealthy(cx, &self.name)
+        self.record.cordoned_as_broken
+            || (self.phase == Phase::Verifying && self.node_return.is_unhealthy(cx, &self.name))
     }
 }

@@ -8,6 +8,7 @@ use belay_forecast::WorkloadId;
 
 use super::context::Context;
 use super::recheck::NodePlan;
+use super::replacements::AwaitedWorkload;
 use crate::pod::Pod;
 
 /// Returns the other StatefulSets of a workload's application. A forecast omits a StatefulSet whose only pod is being
@@ -53,7 +54,7 @@ pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId
         needed: awaited.map_or(0, |awaited| awaited.needed),
         drained_since: plan.started_at + cx.skew,
         is_terminating,
-        expects_node: expects_node(cx, plan, peer),
+        expects_node: awaited.is_some_and(|awaited| expects_node(cx, plan, awaited)),
     };
     seen.is_recovering(cx.server_time())
 }
@@ -81,7 +82,10 @@ fn is_pinned(plan: &NodePlan, pod: &Pod) -> bool {
     planned.is_some_and(|planned| planned.rules.is_pinned)
 }
 
-fn expects_node(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
+fn expects_node(cx: &Context<'_>, plan: &NodePlan, awaited: &AwaitedWorkload) -> bool {
+    let peer = &awaited.workload;
+    let is_unschedulable = cx.cache.active_pods(peer).any(|pod| pod.view.unschedulable);
+
     // The forecast shows only that some pod of the peer is stranded, and another one can still be moving.
     if plan.handovers.stranded.contains(peer) {
         let mut planned = plan
@@ -89,10 +93,14 @@ fn expects_node(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
             .pods
             .values()
             .filter(|pod| pod.workload == *peer);
-        let is_unschedulable = cx.cache.active_pods(peer).any(|pod| pod.view.unschedulable);
         if is_unschedulable || planned.all(|pod| pod.rules.is_pinned) {
             return false;
         }
+    }
+
+    // A replacement that admission rejects does not need this node.
+    if !is_unschedulable && !awaited.may_fail {
+        return true;
     }
 
     let other_node_returns =

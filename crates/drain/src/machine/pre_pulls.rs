@@ -5,18 +5,19 @@
 
 mod attempt;
 mod deletions;
+mod own_pod;
 mod pre_pull;
+mod test_pod;
 
 use self::deletions::Deletions;
 use self::pre_pull::PrePull;
+pub(super) use self::test_pod::NodeTest;
 use super::context::Context;
 use super::pause::Flow;
 
 #[derive(Default)]
 pub(super) struct PrePulls {
     current: Vec<PrePull>,
-    /// How many the run has had. It makes the names of their pods unique.
-    count: usize,
     deletions: Deletions,
 }
 
@@ -26,16 +27,18 @@ impl PrePulls {
         for order in std::mem::take(&mut cx.new_pre_pulls) {
             // The forecast for a late pod repeats the node's other pre-pulls.
             if !self.current.iter().any(|known| known.fulfills(&order)) {
-                self.count += 1;
-                self.current.push(PrePull::new(order, self.count));
+                self.current.push(PrePull::new(order));
             }
         }
 
         if cx.await_watches().is_ok() {
-            self.current
-                .retain_mut(|pre_pull| pre_pull.advance(cx, &mut self.deletions));
+            self.current.retain_mut(|pre_pull| pre_pull.advance(cx));
         }
-        cx.awaited_images = self.current.iter().filter_map(PrePull::wait).collect();
+        cx.awaited_images = self
+            .current
+            .iter()
+            .filter_map(|pre_pull| pre_pull.wait(cx))
+            .collect();
 
         self.deletions.advance(cx);
     }
@@ -43,7 +46,7 @@ impl PrePulls {
     /// Ends all pre-pulls, and starts to delete their pods.
     pub(super) fn end_all(&mut self, cx: &mut Context<'_>) {
         for mut pre_pull in self.current.drain(..) {
-            pre_pull.end(cx, &mut self.deletions);
+            pre_pull.end(cx);
         }
         self.deletions.advance(cx);
     }

@@ -10,7 +10,9 @@ use belay_forecast::WorkloadId;
 use jiff::{SignedDuration, Timestamp};
 
 use super::pause::{Flow, Pause};
-use crate::protocol::{Action, CommandFlag, ErrorKind, Reply, Request, RequestError, RequestId};
+use crate::protocol::{
+    Action, CommandFlag, ErrorKind, PrePullRequest, Reply, Request, RequestError, RequestId,
+};
 
 pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
 
@@ -36,11 +38,17 @@ pub(super) enum Subject {
     /// A read about a workload. The three reads can share a subject, because they apply to different kinds.
     Workload(WorkloadId),
     Trial(WorkloadId),
+    /// The Events of the pod with this UID.
+    Sandbox(String),
     /// The detachment or the return of the pod with this UID.
     PodWrite(String),
     Eviction(String),
-    /// Any request for the pre-pull pod with this name, so that its deletion cannot overtake its creation.
+    /// The creation or the deletion of the pre-pull pod with this name, so that neither can overtake the other.
     PrePull(String),
+    /// The other requests for that pod.
+    Original(String),
+    DryRun(String),
+    Copies(String),
     Forecast(String),
     Command(CommandFlag, String),
 }
@@ -62,10 +70,20 @@ impl Subject {
             Request::GetDaemonSet(workload)
             | Request::GetOutlook { workload, .. }
             | Request::GetJobFailure(workload) => Self::Workload(workload.clone()),
+            Request::GetSandbox(pod) => Self::Sandbox(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
             Request::Evict(pod) => Self::Eviction(pod.uid.clone()),
-            Request::PrePull { name, .. } => Self::PrePull(name.clone()),
+            Request::PrePull { name, request } => match request {
+                PrePullRequest::Prepare(_) => Self::Original(name.clone()),
+                PrePullRequest::Create {
+                    is_dry_run: true, ..
+                } => Self::DryRun(name.clone()),
+                PrePullRequest::FindCopies { .. } => Self::Copies(name.clone()),
+                PrePullRequest::Create { .. } | PrePullRequest::Delete => {
+                    Self::PrePull(name.clone())
+                }
+            },
             Request::Forecast { node, .. } => Self::Forecast(node.clone()),
             Request::Run { flag, node, .. } => Self::Command(*flag, node.clone()),
         }

@@ -32,6 +32,8 @@ pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
         let unhealthy: BTreeSet<String> = health::defects(cx)?
             .into_iter()
             .map(|defect| defect.node)
+            .chain(cx.summary.unhealthy.clone())
+            .chain(cx.broken.clone())
             .collect();
         cx.summary.unhealthy = Vec::from_iter(unhealthy);
     }
@@ -42,10 +44,22 @@ pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
 pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
     let mut summary = std::mem::take(&mut cx.summary);
 
-    for NodeRun { name, phase, .. } in nodes {
+    for node in nodes {
+        let NodeRun { name, phase, .. } = node;
+        if node.is_unhealthy(cx) && !summary.unhealthy.contains(name) {
+            summary.unhealthy.push(name.clone());
+        }
         if !matches!(phase, Phase::Finished | Phase::Skipped | Phase::Deleted) {
             summary.remaining.push(name.clone());
         }
+        if cx.nodes.is_cordoned(name) {
+            summary.cordoned.push(name.clone());
+        }
+    }
+
+    let broken = cx.broken.iter();
+    let finished_earlier = broken.filter(|name| cx.proposal.finished.contains(name));
+    for name in finished_earlier.chain(&cx.proposal.blocked) {
         if cx.nodes.is_cordoned(name) {
             summary.cordoned.push(name.clone());
         }

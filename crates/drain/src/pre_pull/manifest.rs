@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use belay_core::labels::{HOSTNAME, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use k8s_openapi::api::core::v1::{
-    Affinity, ConfigMapEnvSource, Container, EnvFromSource, Pod, PodAffinity, PodAffinityTerm,
-    PodSpec, PodTemplateSpec, ResourceRequirements, WeightedPodAffinityTerm,
+    Affinity, Capabilities, ConfigMapEnvSource, Container, EnvFromSource, Pod, PodAffinity,
+    PodAffinityTerm, PodSecurityContext, PodSpec, PodTemplateSpec, ResourceRequirements,
+    SeccompProfile, SecurityContext, Toleration, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
@@ -22,17 +24,42 @@ const LINKERD_ANNOTATION: &str = "linkerd.io/inject";
 /// After this time, the kubelet fails the pod of a crashed run, which frees its quota.
 const LIFETIME_SECONDS: i64 = 30 * 60;
 
+/// The image of a test pod. No registry has it, because `.invalid` is reserved (RFC 2606).
+const ABSENT_IMAGE: &str = "belay.invalid/test-pod:1";
+
 /// The objects that show what a pod's replacement will be.
 #[derive(Clone, Debug)]
 pub(crate) struct Original {
     pub(crate) pod: Pod,
     pub(crate) owner: Option<Owner>,
+    /// The spec that the replacement would get.
+    pub(crate) replacement: Option<PodSpec>,
 }
 
-/// A Deployment or a StatefulSet.
+/// A Deployment, a ReplicaSet or a StatefulSet.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Owner {
     spec: OwnerSpec,
+    #[serde(default)]
+    status: OwnerStatus,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct OwnerStatus {
+    update_revision: Option<String>,
+}
+
+impl Owner {
+    pub(crate) fn template(&self) -> PodTemplateSpec {
+        self.spec.template.clone()
+    }
+
+    /// Returns whether this is a StatefulSet whose current template has created the pod.
+    pub(crate) fn has_created(&self, pod: &Pod) -> bool {
+        let revision = pod.labels().get(REVISION_HASH);
+        revision.is_some() && revision == self.status.update_revision.as_ref()
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -41,29 +68,96 @@ struct OwnerSpec {
     template: PodTemplateSpec,
 }
 
-/// What the run decides about a pre-pull pod.
+/// What the run decides about a pre-pull pod or a test pod.
 pub(crate) struct Settings<'a> {
+    /// `NAMESPACE/NAME`.
     pub(crate) name: &'a str,
     pub(crate) run: &'a str,
     pub(crate) node: &'a str,
-    pub(crate) has_newer_template: bool,
 }
 
 /// Returns the pre-pull pod for the replacement of `original`, or `None` if the replacement pulls no image.
 pub(crate) fn build(original: &Original, settings: &Settings<'_>) -> Option<Pod> {
-    // Unlike its template, the running pod has the sidecars and the registry mirrors that admission adds.
-    let source = match &original.owner {
-        Some(owner) if settings.has_newer_template => owner.spec.template.spec.as_ref()?,
-        _ => original.pod.spec.as_ref()?,
-    };
-    let containers = containers(source, settings.name);
-    if containers.is_empty() {
+    let source = original.replacement.as_ref()?;
+    let pulled = pulled_containers(source);
+    if pulled.is_empty() {
         return None;
     }
+    Some(inert_pod(source, &pulled, attraction(original), settings))
+}
 
+/// Returns a pod that gets a sandbox on a healthy node, and then waits for an image that the kubelet must not pull.
+///
+/// It tolerates every taint, and meets the Pod Security level `restricted`.
+pub(crate) fn test_pod(settings: &Settings<'_>) -> Pod {
+    let container = Container {
+        image: Some(ABSENT_IMAGE.to_owned()),
+        image_pull_policy: Some("Never".to_owned()),
+        security_context: Some(SecurityContext {
+            allow_privilege_escalation: Some(false),
+            capabilities: Some(Capabilities {
+                drop: Some(vec!["ALL".to_owned()]),
+                add: None,
+            }),
+            ..SecurityContext::default()
+        }),
+        ..Container::default()
+    };
+    let source = PodSpec {
+        tolerations: Some(vec![Toleration {
+            operator: Some("Exists".to_owned()),
+            ..Toleration::default()
+        }]),
+        security_context: Some(PodSecurityContext {
+            run_as_non_root: Some(true),
+            seccomp_profile: Some(SeccompProfile {
+                type_: "RuntimeDefault".to_owned(),
+                localhost_profile: None,
+            }),
+            ..PodSecurityContext::default()
+        }),
+        ..PodSpec::default()
+    };
+    inert_pod(&source, &[&container], None, settings)
+}
+
+/// Returns a pod of the template for a dry run. It has no requests, which a quota could reject. It has no volumes,
+/// because a StatefulSet's template lacks those of its claims.
+pub(crate) fn trial(name: &str, template: &PodTemplateSpec) -> Pod {
+    let mut spec = template.spec.clone().unwrap_or_default();
+    spec.volumes = None;
+    spec.resources = None;
+    let init_containers = spec.init_containers.iter_mut().flatten();
+    for container in spec.containers.iter_mut().chain(init_containers) {
+        container.resources = Some(no_resources());
+        container.volume_mounts = None;
+        container.volume_devices = None;
+    }
+
+    let metadata = template.metadata.clone().unwrap_or_default();
+    Pod {
+        metadata: ObjectMeta {
+            name: Some(name.to_owned()),
+            labels: metadata.labels,
+            annotations: metadata.annotations,
+            ..ObjectMeta::default()
+        },
+        spec: Some(spec),
+        status: None,
+    }
+}
+
+/// Returns a pod with the images of `containers` and the credentials of `source`, in which nothing can run.
+fn inert_pod(
+    source: &PodSpec,
+    containers: &[&Container],
+    affinity: Option<Affinity>,
+    settings: &Settings<'_>,
+) -> Pod {
+    let (namespace, name) = settings.name.split_once('/').unwrap_or_default();
     let metadata = ObjectMeta {
-        name: Some(settings.name.to_owned()),
-        namespace: original.pod.metadata.namespace.clone(),
+        name: Some(name.to_owned()),
+        namespace: Some(namespace.to_owned()),
         labels: Some(BTreeMap::from([
             (PRE_PULL_LABEL.to_owned(), settings.run.to_owned()),
             (ISTIO_LABEL.to_owned(), "false".to_owned()),
@@ -72,9 +166,9 @@ pub(crate) fn build(original: &Original, settings: &Settings<'_>) -> Option<Pod>
         ..ObjectMeta::default()
     };
     let spec = PodSpec {
-        containers,
+        containers: inert_containers(containers, name),
         node_name: Some(settings.node.to_owned()),
-        affinity: attraction(original),
+        affinity,
         active_deadline_seconds: Some(LIFETIME_SECONDS),
         termination_grace_period_seconds: Some(0),
         restart_policy: Some("Never".to_owned()),
@@ -90,16 +184,32 @@ pub(crate) fn build(original: &Original, settings: &Settings<'_>) -> Option<Pod>
         ..PodSpec::default()
     };
 
-    Some(Pod {
+    Pod {
         metadata,
         spec: Some(spec),
         status: None,
-    })
+    }
 }
 
-/// Returns one container for each image and pull policy, except `Never`. The containers cannot start, because each
-/// requires a ConfigMap and an executable that do not exist. The caller passes an unused name for both in `absent`.
-fn containers(source: &PodSpec, absent: &str) -> Vec<Container> {
+/// Returns one container for each image and pull policy, except `Never`.
+fn pulled_containers(source: &PodSpec) -> Vec<&Container> {
+    let init_containers = source.init_containers.iter().flatten();
+    let mut pulled: Vec<&Container> = Vec::new();
+    for real in source.containers.iter().chain(init_containers) {
+        let is_pulled = real.image.is_some() && real.image_pull_policy.as_deref() != Some("Never");
+        let is_repeated = pulled.iter().any(|added| {
+            added.image == real.image && added.image_pull_policy == real.image_pull_policy
+        });
+        if is_pulled && !is_repeated {
+            pulled.push(real);
+        }
+    }
+    pulled
+}
+
+/// Returns containers with the same images that cannot start, because each requires a ConfigMap and an executable that
+/// do not exist. The caller passes an unused name for both in `absent`.
+fn inert_containers(containers: &[&Container], absent: &str) -> Vec<Container> {
     let environment = EnvFromSource {
         config_map_ref: Some(ConfigMapEnvSource {
             name: absent.to_owned(),
@@ -108,19 +218,10 @@ fn containers(source: &PodSpec, absent: &str) -> Vec<Container> {
         ..EnvFromSource::default()
     };
 
-    let init_containers = source.init_containers.iter().flatten();
-    let mut containers: Vec<Container> = Vec::new();
-    for real in source.containers.iter().chain(init_containers) {
-        let is_pulled = real.image.is_some() && real.image_pull_policy.as_deref() != Some("Never");
-        let is_repeated = containers.iter().any(|added| {
-            added.image == real.image && added.image_pull_policy == real.image_pull_policy
-        });
-        if !is_pulled || is_repeated {
-            continue;
-        }
-
-        containers.push(Container {
-            name: format!("image-{}", containers.len()),
+    let mut inert = Vec::new();
+    for (index, real) in containers.iter().enumerate() {
+        inert.push(Container {
+            name: format!("image-{index}"),
             image: real.image.clone(),
             image_pull_policy: real.image_pull_policy.clone(),
             command: Some(vec![format!("/{absent}")]),
@@ -130,7 +231,7 @@ fn containers(source: &PodSpec, absent: &str) -> Vec<Container> {
             ..Container::default()
         });
     }
-    containers
+    inert
 }
 
 /// A quota requires explicit values, and a LimitRange would add its defaults. With 0, the pod competes with no replacement.

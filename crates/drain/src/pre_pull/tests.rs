@@ -1,11 +1,11 @@
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, from_value, json};
 
 use super::images::is_listed;
 use super::manifest::{Original, Settings, build, objection};
-use super::status::{Pull, is_retrying};
+use super::status::Pull;
 
-fn manifest(has_newer_template: bool) -> Pod {
+fn manifest() -> Pod {
     let pod = json!({
         "metadata": {"namespace": "shop", "labels": {"app": "db", "role": "primary"}},
         "spec": {
@@ -22,19 +22,17 @@ fn manifest(has_newer_template: bool) -> Pod {
             ],
         },
     });
-    let owner = json!({"spec": {
-        "selector": {"matchLabels": {"app": "db"}},
-        "template": {"spec": {"containers": [{"name": "db", "image": "db:2", "imagePullPolicy": "IfNotPresent"}]}},
-    }});
+    let owner = json!({"spec": {"selector": {"matchLabels": {"app": "db"}}, "template": {}}});
+    let pod: Pod = from_value(pod).unwrap();
     let original = Original {
-        pod: from_value(pod).unwrap(),
+        replacement: pod.spec.clone(),
+        pod,
         owner: from_value(owner).unwrap(),
     };
     let settings = Settings {
-        name: "absent",
+        name: "shop/absent",
         run: "1",
         node: "n2",
-        has_newer_template,
     };
     build(&original, &settings).unwrap()
 }
@@ -49,15 +47,14 @@ fn images(pod: Pod) -> Vec<String> {
 #[test]
 fn pod_has_each_image_that_the_replacement_pulls() {
     assert_eq!(
-        images(manifest(false)),
+        images(manifest()),
         ["db:1 Always", "restore:1 IfNotPresent"]
     );
-    assert_eq!(images(manifest(true)), ["db:2 IfNotPresent"]);
 }
 
 #[test]
 fn pod_has_the_credentials_but_cannot_run_or_be_selected() {
-    let pod = json!(manifest(false));
+    let pod = json!(manifest());
     let spec = &pod["spec"];
 
     assert_eq!(
@@ -154,7 +151,7 @@ fn admission_cannot_make_the_pod_run_compete_or_be_selected() {
         cause,
     } in cases
     {
-        let sent = manifest(true);
+        let sent = manifest();
         let mut admitted = json!(sent);
         admitted.pointer_mut(parent).unwrap()[key] = value;
 
@@ -165,26 +162,9 @@ fn admission_cannot_make_the_pod_run_compete_or_be_selected() {
     }
 }
 
-#[test]
-fn retry_is_a_pull_of_the_same_image_without_a_failure() {
-    let events = |pulls: i32| -> Vec<Event> {
-        let list = json!([
-            {"message": "Pulling image \"db:1\"", "count": pulls},
-            {"message": "Failed to pull image \"db:1\": 401 Unauthorized", "count": 2},
-            {"message": "Back-off pulling image \"db:1\""},
-            {"message": "Pulling image \"db:10\""},
-        ]);
-        from_value(list).unwrap()
-    };
-
-    assert!(is_retrying(&events(3), "db:1"));
-    assert!(!is_retrying(&events(2), "db:1"));
-    assert!(!is_retrying(&[], "db:1"));
-}
-
 /// Returns the state of a pod whose first image is there, and whose second container waits like this.
 fn pull(reason: &str, message: &str) -> Pull {
-    let mut pod = manifest(false);
+    let mut pod = manifest();
     let status = json!({"containerStatuses": [
         {"name": "image-0", "state": {"waiting": {"reason": "CreateContainerConfigError"}}},
         {"name": "image-1", "state": {"waiting": {"reason": reason, "message": message}}},
@@ -195,7 +175,7 @@ fn pull(reason: &str, message: &str) -> Pull {
 
 #[test]
 fn pull_is_complete_only_with_all_images() {
-    assert_eq!(Pull::of(&manifest(false)), Pull::Unfinished);
+    assert_eq!(Pull::of(&manifest()), Pull::Unfinished);
     assert_eq!(pull("ContainerCreating", ""), Pull::Unfinished);
     assert_eq!(
         pull("CreateContainerConfigError", "configmap not found"),
@@ -204,31 +184,20 @@ fn pull_is_complete_only_with_all_images() {
 }
 
 #[test]
-fn only_a_missing_image_and_denied_credentials_are_refusals() {
-    for message in [
-        r#"failed to resolve reference "example.com/db:1": example.com/db:1: not found"#,
-        "reading manifest 1 in example.com/db: manifest unknown",
-        "failed with status code [manifests 1]: 401 Unauthorized",
-        "pull access denied, repository does not exist or may require authorization",
+fn every_other_reason_is_an_error_whatever_its_message() {
+    for (reason, message) in [
+        ("ErrImagePull", "example.com/db:1: not found"),
+        ("ErrImagePull", "authentication required"),
+        ("ErrImagePull", "429 Too Many Requests"),
+        ("InvalidImageName", ""),
+        ("SignatureValidationFailed", ""),
     ] {
         assert!(
-            matches!(pull("ErrImagePull", message), Pull::Refused(_)),
-            "{message}"
+            matches!(pull(reason, message), Pull::Failed(_)),
+            "{reason}: {message}"
         );
     }
-    for message in [
-        "429 Too Many Requests",
-        "failed to pull and unpack image: content digest sha256:ab: not found",
-        "403 Forbidden: rate limit exceeded",
-        "failed to authorize: failed to fetch token: 503 Service Unavailable",
-        "dial tcp: lookup example.com: no such host",
-        "failed to extract layer: permission denied: unknown",
-    ] {
-        assert!(
-            matches!(pull("ErrImagePull", message), Pull::Failed(_)),
-            "{message}"
-        );
-    }
+    assert!(matches!(pull("ImagePullBackOff", ""), Pull::BackingOff(_)));
 }
 
 #[test]

@@ -206,9 +206,16 @@ impl Proposal {
         };
 
         let limit = counted(self.parallel, "node");
-        let excluded = match self.options.exec {
-            Some(_) => ", without the maintenance",
-            None => "",
+        let consent = &self.options.consent;
+        let awaits_jobs = forecast
+            .findings
+            .iter()
+            .any(|finding| consent.awaits_job(finding));
+        let excluded = match (self.options.exec.is_some(), awaits_jobs) {
+            (true, true) => ", without the maintenance and the wait for Jobs",
+            (true, false) => ", without the maintenance",
+            (false, true) => ", without the wait for Jobs",
+            (false, false) => "",
         };
         page.paragraph(
             0,

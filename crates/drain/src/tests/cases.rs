@@ -4,6 +4,7 @@ mod applications;
 mod bad_updates;
 mod consent;
 mod evictions;
+mod guards;
 mod maintenance;
 mod pre_pulls;
 mod resumption;

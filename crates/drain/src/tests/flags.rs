@@ -121,6 +121,7 @@ impl Flags {
             cluster_name: "model".to_owned(),
             request_timeout: Duration::ZERO,
             belay_namespace: "belay".to_owned(),
+            namespace: "default".to_owned(),
             query,
             consent,
             baseline: None,

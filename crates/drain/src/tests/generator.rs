@@ -11,6 +11,7 @@ use belay_testing::chance::SeededRng;
 
 use super::scenario::{FOREVER, Fault, Maintenance, Pulls, Scenario};
 use super::simulation::Report;
+use super::workload::{Kind, Strategy};
 
 pub(super) fn generate(seed: u64) -> Scenario {
     let mut rng = SeededRng::from_seed(seed);
@@ -46,7 +47,12 @@ pub(super) fn needless_stop(scenario: &Scenario, report: &Report) -> Option<usiz
 
     // A finding that would pass during a run can refuse the next attempt, but a stop alone must not.
     let exit_codes = &report.exit_codes;
+    // The forecast knows no successor of a deleted node, and takes the taint of an unreachable one as lasting.
+    let needs_tainted_node = scenario.flags.exec == Some(Maintenance::SLOW_REBOOT)
+        && cluster::workers(&scenario.nodes).len() == 2;
     if faults(scenario).all(is_stop)
+        && !needs_tainted_node
+        && !scenario.flags.deletes_nodes()
         && let Some(refused) = exit_codes.iter().position(|code| *code == 4)
     {
         return Some(refused);
@@ -60,12 +66,27 @@ fn faults(scenario: &Scenario) -> impl Iterator<Item = &Fault> {
 }
 
 fn can_succeed(scenario: &Scenario) -> bool {
+    let has_pinned_pod = scenario.workloads.iter().any(|workload| workload.is_pinned);
+    // The scheduler or a scale-down can leave such a workload on one node, which then causes a new finding.
+    let may_need_restart = scenario.workloads.iter().any(|workload| {
+        workload.kind == Kind::StatefulSet || workload.strategy == Strategy::Recreate
+    });
+    if may_need_restart && !scenario.flags.accepts_restarts() {
+        return false;
+    }
+
     match scenario.flags.exec {
+        // Without a record, `--accept` for a Job that has completed meanwhile looks like a mistyped name.
+        None if scenario.flags.accepts("backup") => faults(scenario).all(passes),
         Some(Maintenance::DeleteNode {
             successor_after: FOREVER,
         }) => false,
+        // The replacement of a pinned pod needs the deleted node.
+        Some(Maintenance::DeleteNode { .. }) if has_pinned_pod => false,
         // A stop can lose the only record with its Node, whose name is then unknown.
-        Some(Maintenance::DeleteNode { .. }) if !scenario.flags.nodes.is_empty() => {
+        Some(Maintenance::DeleteNode { .. })
+            if !scenario.flags.nodes.is_empty() || scenario.nodes.len() == 1 =>
+        {
             faults(scenario).all(passes)
         }
         _ => !faults(scenario).any(is_lasting),
@@ -116,7 +137,8 @@ fn passes(fault: &Fault) -> bool {
         | Fault::FailRequests(_)
         | Fault::LoseResponses(_)
         | Fault::Conflicts(_)
-        | Fault::StopApiServer(_) => true,
+        | Fault::StopApiServer(_)
+        | Fault::StopWatches(_) => true,
         _ => false,
     }
 }

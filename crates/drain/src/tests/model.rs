@@ -12,6 +12,7 @@ mod pod;
 mod pulls;
 mod scheduler;
 mod watches;
+
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub(super) use self::app::App;
 pub(super) use self::node::ModelNode;
 pub(super) use self::pod::{ModelPod, Obstacle};
 use self::pulls::Images;
+pub(super) use self::watches::VOLUME_DETACHMENT;
 use super::scenario::{Name, Scenario, Seconds};
 use super::trace::{Line, Trace};
 use super::workload::{Kind, Workload};
@@ -62,7 +64,7 @@ impl<T: DeserializeOwned> Rendered<T> {
 
 /// The volume of a deleted pod.
 pub(super) struct Attachment {
-    volume: Name,
+    pub(super) volume: Name,
     pub(super) node: String,
     detaches_at: Seconds,
 }

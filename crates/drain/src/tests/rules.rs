@@ -56,18 +56,35 @@ struct Update {
     unhealthy_since: Option<Seconds>,
     /// The condition that the node had before the command.
     old_defect: Option<Defect>,
-    /// Since when a pod's status has shown that the node is broken.
-    failing_since: Option<Seconds>,
+    /// Since when each pod's status has shown that the node is broken, by name.
+    failing_since: BTreeMap<String, Seconds>,
 }
 
 /// What has happened to a node since its cordon.
 #[derive(Default)]
 struct Cordon {
+    /// The workloads that fitted on no other node at that time.
+    without_node: BTreeSet<Name>,
+    /// The workloads whose pods Belay has evicted from the node.
+    evicted: BTreeSet<Name>,
     pinned_pod_left_at: Option<Seconds>,
     /// Since when a pinned pod has left, and only the command remains.
     stranded_since: Option<Seconds>,
     /// At some time, no other node could take the traffic.
     was_indispensable: bool,
+}
+
+impl Cordon {
+    fn new(node: &str, model: &Model) -> Self {
+        let workloads = model.apps.iter().map(|app| &app.workload);
+        Self {
+            without_node: workloads
+                .filter(|workload| !applications::fits_elsewhere(workload, node, model))
+                .map(|workload| workload.name)
+                .collect(),
+            ..Self::default()
+        }
+    }
 }
 
 /// The state of the running process.
@@ -86,10 +103,11 @@ struct Attempt {
     patched: BTreeSet<String>,
     /// The nodes for which the latest `--until` has succeeded.
     cleared: BTreeSet<String>,
+    until_failed_at: Seconds,
     /// The nodes that are finished or skipped.
     passed: BTreeSet<String>,
-    /// The UIDs of the pods that it has detached.
-    detached: BTreeSet<String>,
+    /// When it has detached each pod, by UID.
+    detached: BTreeMap<String, Seconds>,
     /// A node has failed or was deleted, or can be cordoned for a Job.
     has_lost_capacity: bool,
     /// The ready pods of applications that it has evicted, and that have not been ready since, by name.
@@ -114,8 +132,10 @@ pub(super) struct Referee {
     /// The UIDs of the tasks whose exit the watch has delivered.
     exited_pods: BTreeSet<String>,
     outcomes: Outcomes,
-    /// When the defect of each node ends that a command has caused, and that Belay can detect without a workload.
-    bad_updates: BTreeMap<String, Seconds>,
+    /// When the latest node was finished.
+    pub(super) last_finish_at: Seconds,
+    /// The defect of each node that a command has caused and that Belay can detect without a workload, and its end.
+    bad_updates: BTreeMap<String, (Defect, Seconds)>,
 }
 
 /// Keeps the time since which a condition has been true.
@@ -200,9 +220,10 @@ impl Referee {
         self.disturbed_at = model.now;
     }
 
-    pub(super) fn note_until(&mut self, node: &str, has_failed: bool) {
+    pub(super) fn note_until(&mut self, node: &str, has_failed: bool, now: Seconds) {
         if has_failed {
             self.attempt.cleared.remove(node);
+            self.attempt.until_failed_at = now;
         } else {
             self.attempt.cleared.insert(node.to_owned());
         }
@@ -231,12 +252,12 @@ impl Referee {
     }
 
     pub(super) fn check_second(&mut self, model: &Model) -> anyhow::Result<()> {
+        self.check_availability(model)?;
         self.follow_updates(model);
         self.follow_traffic(model);
         self.follow_stranded_pods(model);
         self.follow_failing_pods(model);
         self.follow_applications(model);
-        self.check_availability(model)?;
         if !self.is_running {
             return Ok(());
         }
@@ -312,7 +333,7 @@ impl Referee {
         self.check_command_is_due(name, model)?;
         if let Some(node) = model.node(name) {
             self.check_control_plane_is_complete(node, model)?;
-            harm::check_node_is_drained(node, model)?;
+            self.check_node_is_drained(node, model)?;
         }
 
         self.note_update(name, model);
@@ -341,20 +362,21 @@ impl Referee {
     /// Checks a request after it has taken effect.
     pub(super) fn check_effect(&mut self, request: &Request, model: &Model) -> anyhow::Result<()> {
         match request {
-            Request::PatchNode { node, .. } => {
+            Request::PatchNode { node, patch } => {
                 if let Some(node) = model.node(node) {
-                    self.check_patched_node(node, model)?;
+                    self.check_patched_node(node, patch, model)?;
                 }
             }
             Request::Detach { pod, .. } => {
-                self.attempt.detached.insert(pod.uid.clone());
+                self.attempt.detached.insert(pod.uid.clone(), model.now);
             }
             Request::Evict(pod) => {
                 let pod = model.pod(&pod.uid).unwrap();
-                if pod.workload.is_pinned
-                    && let Some(cordon) = self.cordons.get_mut(&pod.node)
-                {
-                    cordon.pinned_pod_left_at = Some(model.now);
+                if let Some(cordon) = self.cordons.get_mut(&pod.node) {
+                    cordon.evicted.insert(pod.workload.name);
+                    if pod.workload.is_pinned {
+                        cordon.pinned_pod_left_at = Some(model.now);
+                    }
                 }
             }
             _ => {}
@@ -362,12 +384,19 @@ impl Referee {
         Ok(())
     }
 
-    fn check_patched_node(&mut self, node: &ModelNode, model: &Model) -> anyhow::Result<()> {
+    fn check_patched_node(
+        &mut self,
+        node: &ModelNode,
+        patch: &Value,
+        model: &Model,
+    ) -> anyhow::Result<()> {
         self.attempt.patched.insert(node.name.clone());
         if node.is_cordoned {
-            self.cordons.entry(node.name.clone()).or_default();
+            self.cordons
+                .entry(node.name.clone())
+                .or_insert_with(|| Cordon::new(&node.name, model));
             self.follow_traffic(model);
-        } else if self.cordons.remove(&node.name).is_some() {
+        } else if patch.get("spec").is_some() && self.cordons.remove(&node.name).is_some() {
             self.check_uncordon(node)?;
         }
 
@@ -389,6 +418,7 @@ impl Referee {
             self.attempt.passed.insert(node.clone());
         }
         if event.kind == EventKind::NodeFinished {
+            self.last_finish_at = model.now;
             self.check_finish(node, model)?;
         }
         Ok(())

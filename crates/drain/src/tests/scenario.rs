@@ -127,6 +127,7 @@ pub(super) enum Pulls {
     PodFails,
     /// The user lacks the permissions.
     Forbidden,
+    NoNamespace,
     /// Admission rejects the pod.
     Rejected,
     /// Admission adds a sidecar.
@@ -240,12 +241,18 @@ pub(super) enum Fault {
     /// The next `--exec` that ends for this node fails.
     FailCommand(Name),
     FailUntil(Seconds),
+    /// Each further `--until` runs this much longer.
+    SlowUntil(Seconds),
     FailRequests(usize),
     /// This many writes take effect, but return an error.
     LoseResponses(usize),
     /// Each patch of a Node has a conflict.
     Conflicts(Seconds),
     StopApiServer(Seconds),
+    /// The watches fail, and other requests succeed.
+    StopWatches(Seconds),
+    /// The events of the next seconds arrive after this time, and nothing shows that.
+    DelayWatches(Seconds),
     Interrupt,
     Abort,
     Crash,

@@ -10,20 +10,27 @@ use std::time::{Duration, Instant};
 use super::generator::{generate, needless_stop};
 use super::simulation::{Report, simulate};
 
-const FIXED_SEEDS: Range<u64> = 0..90;
+const FIXED_SEEDS: Range<u64> = 0..140;
 
 /// Seeds with rare situations.
 const RARE_SEEDS: &[u64] = &[
-    1048,  // A run continues while a new etcd member starts.
-    3076,  // A rebooting node is unreachable, and a workload has only one other node.
-    21454, // A volume detaches after a crash.
-    21668, // A taint outlasts a node's failure.
-    30089, // The run crashes during a repeated wait for load balancers.
-    40754, // A kubelet starts and loses power in the same second.
-    41213, // A Job arrives while its node is being cordoned.
-    70846, // A run continues before a StatefulSet has recreated its evicted pod.
-    80938, // The node of a detached pod is deleted after a crash.
-    82393, // A finished node fails during a repeated wait for load balancers.
+    173,   // A control plane node gets a successor.
+    208,   // An agent fails after the uncordon, in the third attempt.
+    319,   // A pre-pull fails.
+    898,   // A node in progress evicts a pod during the next node's forecast.
+    1158,  // A stop follows a pinned pod's eviction.
+    1959,  // A held command lets a pinned pod return.
+    3942,  // The last node is deleted with its record before a replacement is ready.
+    6827,  // A broken node is repaired.
+    6926,  // A run continues after `--skip-blocked`.
+    7422,  // A node is cordoned for its Job during the next node's forecast.
+    12683, // A StatefulSet grows during its node's drain.
+    26862, // The only other member is starting, and lacks its image.
+    36462, // The reboot of a failed command ends when the next command starts.
+    36929, // A pre-pull pod is deleted before it shows its error.
+    44434, // A node reboots again before it has reported its boot ID.
+    48589, // Another client has cordoned the broken node.
+    57200, // A scale-up makes up for a replacement that crashes.
 ];
 
 /// Something that at least one fixed seed must reach.
@@ -58,6 +65,25 @@ const SITUATIONS: &[Situation] = &[
         lines: &["fault: BreakAgents", "Uncordoned", "exit with 5*agent"],
     },
     Situation {
+        name: "an update breaks the network",
+        lines: &[
+            "BreakUpdate",
+            "exit with 5*NetworkUnavailable*Belay cordoned",
+        ],
+    },
+    Situation {
+        name: "a test pod gets no sandbox",
+        lines: &["BreakUpdate", "exit with 5*belay-pre-pull*sandbox"],
+    },
+    Situation {
+        name: "a replacement crashes on a finished node",
+        lines: &["BreakUpdate", "exit with 5*keeps crashing"],
+    },
+    Situation {
+        name: "a broken node is repaired",
+        lines: &["exit with 5*Belay cordoned", "Uncordoned", "exit with 0"],
+    },
+    Situation {
         name: "a control plane node gets a successor",
         lines: &["node cp1-new is*Ready=True", "--exec starts for cp2"],
     },
@@ -90,13 +116,13 @@ const SITUATIONS: &[Situation] = &[
         name: "a held command lets a pinned pod return",
         lines: &[
             "Evicted shop/db-0",
+            "queued again*an evicted pod needs it",
             "pod db-0 is ready",
-            r#""remaining":["n*"unhealthy":["n1"]"#,
         ],
     },
     Situation {
         name: "a closed budget opens",
-        lines: &["Waiting*Budget*search", "exit with 0"],
+        lines: &["Waiting*Budget", "exit with 0"],
     },
     Situation {
         name: "a Job is awaited",
@@ -112,7 +138,7 @@ const SITUATIONS: &[Situation] = &[
     },
     Situation {
         name: "a late pod is handed over",
-        lines: &["Detached shop/late-0"],
+        lines: &["Detached shop/alpha-0"],
     },
     Situation {
         name: "a pre-pull succeeds",
@@ -170,15 +196,18 @@ fn run(seed: u64) -> Report {
     report
 }
 
-/// Fails with every violation, and with the trace of the first. The seeds must reach all `situations`.
-fn check(seeds: impl Iterator<Item = u64>, situations: &[Situation]) {
-    let mut unreached: Vec<&Situation> = situations.iter().collect();
+/// Fails with every violation, and with the trace of the first. Returns the [`SITUATIONS`] that no seed has reached.
+fn check(seeds: impl Iterator<Item = u64>) -> Vec<&'static str> {
+    let mut unreached: Vec<&Situation> = SITUATIONS.iter().collect();
     let mut violations = Vec::new();
     let mut count = 0;
     for seed in seeds {
         let report = run(seed);
         count += 1;
-        unreached.retain(|situation| report.trace.first_missing(situation.lines).is_some());
+        let is_reached = |one: &mut &Situation| report.trace.first_missing(one.lines).is_none();
+        for situation in unreached.extract_if(.., is_reached) {
+            println!("seed {seed} reaches this situation: {}", situation.name);
+        }
 
         if let Some(violation) = &report.violation {
             if violations.is_empty() {
@@ -189,11 +218,8 @@ fn check(seeds: impl Iterator<Item = u64>, situations: &[Situation]) {
     }
 
     println!("{} of {count} seeds violate a rule", violations.len());
-    let unreached = unreached
-        .iter()
-        .map(|situation| format!("no fixed seed reaches this situation: {}", situation.name));
-    violations.extend(unreached);
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+    unreached.iter().map(|situation| situation.name).collect()
 }
 
 fn print(seed: u64, report: &Report) {
@@ -214,13 +240,17 @@ fn generated_runs_follow_the_rules() {
     if let Some(minutes) = variable::<f64>("BELAY_DRAIN_MINUTES") {
         let deadline = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
         let seeds = seed.unwrap_or(FIXED_SEEDS.end)..u64::MAX;
-        check(seeds.take_while(|_| Instant::now() < deadline), &[]);
+        check(seeds.take_while(|_| Instant::now() < deadline));
     } else if let Some(seed) = seed {
         let report = run(seed);
         print(seed, &report);
         assert_eq!(report.violation, None);
     } else {
-        check(FIXED_SEEDS.chain(RARE_SEEDS.iter().copied()), SITUATIONS);
+        let unreached = check(FIXED_SEEDS.chain(RARE_SEEDS.iter().copied()));
+        assert!(
+            unreached.is_empty(),
+            "no seed reaches {unreached:?}; a longer run with --nocapture prints one for RARE_SEEDS"
+        );
     }
 }
 

@@ -109,13 +109,17 @@ impl Simulation {
         if let Some(forecast) = forecast
             && self.exit_codes == [0]
         {
-            self.compare_with(&forecast)?;
+            self.compare_with(&forecast, scenario.lag)?;
         }
 
         for flags in &scenario.reruns {
             match self.exit_codes.last() {
                 Some(0) => break,
                 Some(4) => self.wait(scenario.pause_after_refusal)?,
+                // Immediate attempts could all meet the same fault.
+                Some(5) if self.exit_codes.ends_with(&[5, 5]) => {
+                    self.wait(scenario.pause_after_refusal.max(PAUSE))?;
+                }
                 // A node that is blocked at the start is skipped instead of refused.
                 Some(5) if self.summary["skipped"][0].is_string() => {
                     self.wait(scenario.pause_after_refusal.max(PAUSE))?;

@@ -9,7 +9,7 @@ use crate::machine::marks::Marks;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::Freshness;
 use crate::pod::name_of;
-use crate::progress::Record;
+use crate::progress::{Record, Step};
 use crate::protocol::Request;
 
 /// Limits the patches when a run cordons or releases all its nodes. The nodes in progress are exempt.
@@ -25,11 +25,32 @@ impl Context<'_> {
         if !self.has_exec() {
             return;
         }
-        let record = Record {
+        let mut record = Record {
             series: self.series.clone(),
             ..record.clone()
         };
+        // The next attempt then waits for the node's health again, before it removes the cordon.
+        if self.broken.contains(node) {
+            record.step = Step::Maintained;
+            record.cordoned_as_broken = true;
+        }
         self.marks(node).set_record(record);
+    }
+
+    /// Cordons a node that has not become healthy after its maintenance, and records that for the next attempt.
+    pub(in crate::machine) fn cordon_as_broken(&mut self, node: &str) {
+        self.broken.insert(node.to_owned());
+        self.has_written = true;
+        self.marks(node).set_cordon(true);
+        self.renew_record(node);
+    }
+
+    /// Stores the record of a node in `maintained` again, with the current series.
+    pub(in crate::machine) fn renew_record(&mut self, node: &str) {
+        let earlier = self.proposal.earlier.as_ref();
+        let earlier_record = earlier.and_then(|earlier| earlier.finished_records.get(node));
+        let record = self.marks(node).record().or(earlier_record).cloned();
+        self.set_record(node, &record.unwrap_or(Record::at(Step::Finished)));
     }
 
     /// Stores a node's record, and waits until all marks of the node are written.

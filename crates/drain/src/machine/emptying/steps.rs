@@ -11,6 +11,7 @@ use crate::consent;
 use crate::event::WaitMessage;
 use crate::machine::context::Context;
 use crate::machine::departures::PodDecision;
+use crate::machine::health;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::peers;
 use crate::progress::Record;
@@ -42,13 +43,22 @@ impl Emptying {
         self.handovers.advance(cx, &running)?;
         self.await_writes(cx)?;
 
+        // The record needs what the workloads of the new departures must get back.
+        cx.update_replacements();
         let decisions = self
             .departures
             .decide(cx, &self.plan, &self.handovers, &self.evictions);
         let mut grouped = self.group_decisions(cx, &decisions)?;
 
         let mut waits = grouped.causes;
-        waits.extend(self.hold_pinned_pods(cx, &mut grouped.due)?);
+        let is_pinned = |decision: &PodDecision| decision.is_pinned;
+        waits.extend(hold(&mut grouped.due, is_pinned, || {
+            self.await_clearance(cx)
+        })?);
+        let causes_outage = |decision: &PodDecision| decision.causes_outage;
+        waits.extend(hold(&mut grouped.due, causes_outage, || {
+            health::await_healthy(cx)
+        })?);
         waits.extend(self.evict(cx, record, &grouped.due)?);
         waits.extend(grouped.queued);
         Ok(waits)
@@ -57,12 +67,12 @@ impl Emptying {
     /// Separates the due evictions from the waits, and adds the new handovers. Fails if a decision stops the drain.
     fn group_decisions<'d>(
         &mut self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         decisions: &'d [PodDecision],
     ) -> Flow<GroupedDecisions<'d>> {
         let awaits_images = decisions
             .iter()
-            .any(|decision| cx.awaited_images.contains_key(&decision.workload));
+            .any(|decision| awaited_images(cx, decision).is_some());
 
         let mut grouped = GroupedDecisions::default();
         for decision in decisions {
@@ -80,7 +90,7 @@ impl Emptying {
                         let message =
                             "its replacement's node is not back in the load balancers yet";
                         grouped.causes.push(WaitMessage::for_pod(pod, message));
-                    } else if let Some(message) = cx.awaited_images.get(&decision.workload) {
+                    } else if let Some(message) = awaited_images(cx, decision) {
                         grouped.causes.push(WaitMessage::for_pod(pod, message));
                     } else if awaits_images && self.is_stranded(decision) {
                         // This pod waits for the pre-pulls, not for its neighbor's eviction, because that eviction can
@@ -105,6 +115,8 @@ impl Emptying {
                     }
                 }
                 Step::Stop(harm) => {
+                    // A broken node is the more likely cause.
+                    health::await_healthy(cx)?;
                     return Err(Pause::failed(format!(
                         "{}, so pod {} was not evicted. Fix the cause, and run the command again",
                         describe_harm(cx, &decision.workload, harm),
@@ -123,27 +135,6 @@ impl Emptying {
             && !decision.pod.is_detached_by_drain()
     }
 
-    /// Removes the pinned pods from `due` while the command could not start after their eviction. Returns the causes.
-    fn hold_pinned_pods(
-        &mut self,
-        cx: &mut Context<'_>,
-        due: &mut Vec<&PodDecision>,
-    ) -> Flow<Vec<WaitMessage>> {
-        if !due.iter().any(|decision| decision.is_pinned) {
-            self.held_since = None;
-            return Ok(Vec::new());
-        }
-
-        match self.await_clearance(cx) {
-            Ok(()) => Ok(Vec::new()),
-            Err(Pause::Waiting(waits)) => {
-                due.retain(|decision| !decision.is_pinned);
-                Ok(waits)
-            }
-            Err(pause) => Err(pause),
-        }
-    }
-
     /// Requests the evictions that are due. Returns the denials of these pods' previous requests.
     fn evict(
         &mut self,
@@ -151,7 +142,7 @@ impl Emptying {
         record: &mut Record,
         due: &[&PodDecision],
     ) -> Flow<Vec<WaitMessage>> {
-        // After a crash, only the record shows that a pod needs this node.
+        // After a crash, only the record shows that a pod needs this node, and which replacements are awaited.
         let stranded: Vec<WorkloadId> = due
             .iter()
             .filter(|decision| {
@@ -159,11 +150,13 @@ impl Emptying {
             })
             .map(|decision| decision.pod.workload.clone())
             .collect();
-        if !stranded.is_empty() {
-            record.stranded.extend(stranded);
+        record.stranded.extend(stranded);
+        if cx.has_exec() && !due.is_empty() {
             cx.save(&self.plan.node, record)?;
         }
 
+        debug_assert!(cx.stop.is_none(), "a drain continues after the stop");
+        debug_assert!(cx.await_watches().is_ok(), "a stale cache decides");
         let mut pods = Vec::new();
         for decision in due {
             let pod = &decision.pod;
@@ -219,6 +212,33 @@ impl Emptying {
         };
         WaitMessage::for_pod(pod, message)
     }
+}
+
+/// Removes the matching evictions from `due` until a condition holds. Returns what they wait for.
+fn hold(
+    due: &mut Vec<&PodDecision>,
+    is_held: impl Fn(&PodDecision) -> bool,
+    await_condition: impl FnOnce() -> Flow,
+) -> Flow<Vec<WaitMessage>> {
+    if !due.iter().any(|decision| is_held(decision)) {
+        return Ok(Vec::new());
+    }
+
+    match await_condition() {
+        Ok(()) => Ok(Vec::new()),
+        Err(Pause::Waiting(waits)) => {
+            due.retain(|decision| !is_held(decision));
+            Ok(waits)
+        }
+        Err(pause) => Err(pause),
+    }
+}
+
+/// Returns why the pod's eviction waits for a pre-pull. A pod that is down gains nothing from a slow pull.
+fn awaited_images<'a>(cx: &'a Context<'_>, decision: &PodDecision) -> Option<&'a str> {
+    let wait = cx.awaited_images.get(&decision.workload)?;
+    let is_awaited = wait.is_required || !decision.pod.is_down(cx.server_time());
+    is_awaited.then_some(&wait.message)
 }
 
 fn describe_harm(cx: &Context<'_>, workload: &WorkloadId, harm: EvictionHarm) -> String {

@@ -1,11 +1,11 @@
 //! The phases from the start of `--exec` until the node is back.
 
-use belay_core::taints::{NOT_READY, UNREACHABLE, UNSCHEDULABLE};
 use belay_decide::view::STALL_WAIT;
 
 use super::{Execution, NodeRun, Phase};
 use crate::event::EventKind;
 use crate::machine::context::Context;
+use crate::machine::health;
 use crate::machine::node_return::POLL_INTERVAL;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::{Freshness, Subject};
@@ -22,10 +22,20 @@ impl NodeRun {
         }
         clearance?;
 
-        let boot_id = cx.nodes.get(&self.name).and_then(Node::boot_id);
+        // A new boot ID shows nothing if an earlier command can still cause it.
+        let boot_id = match self.execution {
+            Execution::None => cx.nodes.get(&self.name).and_then(Node::boot_id),
+            Execution::Earlier | Execution::Current => None,
+        };
         let pods = cx.cache.pods_on(&self.name).map(AsRef::as_ref);
         let residents = self.record.residents.get_or_insert_default();
         residents.add(boot_id, pods);
+        // An earlier command can have caused a condition.
+        if self.execution == Execution::None
+            && let Some(node) = cx.nodes.get(&self.name)
+        {
+            residents.note_conditions(node);
+        }
         cx.save(&self.name, &self.record)?;
 
         // The command can delete the Node with its record, so the series must also be stored on its holder.
@@ -33,6 +43,12 @@ impl NodeRun {
             cx.marks(&holder).await_written()?;
         }
 
+        debug_assert!(cx.stop.is_none(), "a command starts after the stop");
+        debug_assert!(
+            self.is_cordoned && self.record.step == Step::Started,
+            "the command for {} starts outside its drain",
+            self.name
+        );
         let is_alone =
             cx.in_progress.len() == 1 && (cx.proposal.parallel == 1 || !cx.has_proven_command);
         let request = Request::Run {
@@ -95,19 +111,45 @@ impl NodeRun {
     }
 
     /// Uncordons the node as soon as its kubelet is back. It does not wait for the agents, because the pinned pods are
-    /// down until the uncordon.
+    /// down until the uncordon. A node that an earlier attempt has found broken must be healthy first.
     pub(super) fn await_kubelet(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let residents = self.record.residents.get_or_insert_default();
         self.node_return
             .await_kubelet(cx, &self.name, residents, self.timer.since)?;
 
-        self.set_cordon(cx, false);
+        if !self.record.cordoned_as_broken {
+            self.set_cordon(cx, false);
+        }
         Ok(Phase::Verifying)
     }
 
-    pub(super) fn await_residents(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+    /// Waits until the node has its agents, a good status, and a sandbox for its test pod.
+    pub(super) fn await_health(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         cx.marks(&self.name).await_written()?;
+        self.await_residents(cx)?;
+        if cx.nodes.is_deleted(&self.name) {
+            return Ok(self.end_maintenance(cx));
+        }
+
+        let freshness = Freshness::Polled(self.timer.since, POLL_INTERVAL);
+        cx.read(Request::GetNode(self.name.clone()), freshness)?;
+        health::await_node(cx, &self.name)?;
+        self.test.await_sandbox(cx, &self.name)?;
+
+        if self.record.cordoned_as_broken {
+            self.record.cordoned_as_broken = false;
+            self.store_record(cx);
+            self.set_cordon(cx, false);
+            return Err(Pause::Pending);
+        }
+        Ok(self.end_maintenance(cx))
+    }
+
+    fn await_residents(&mut self, cx: &mut Context<'_>) -> Flow {
         let residents = self.record.residents.get_or_insert_default();
+        if self.node_return.has_residents(cx, &self.name, residents) {
+            return cx.await_watches();
+        }
 
         // Starting agents delay only further nodes. Broken ones also hold the commands of the nodes in progress.
         if cx.elapsed(self.node_return.ready_at) >= STALL_WAIT {
@@ -116,10 +158,14 @@ impl NodeRun {
         self.node_return
             .await_residents(cx, &self.name, residents, self.timer.since)?;
 
-        Ok(self.end_maintenance(cx))
+        residents.retain_agents();
+        cx.maintained.insert(self.name.clone(), residents.clone());
+        Ok(())
     }
 
     fn end_maintenance(&mut self, cx: &mut Context<'_>) -> Phase {
+        debug_assert_eq!(self.record.step, Step::Maintained, "{}", self.name);
+        self.test.delete_pod(cx);
         let residents = self.record.residents.get_or_insert_default();
         residents.retain_agents();
         cx.maintained.insert(self.name.clone(), residents.clone());
@@ -135,26 +181,13 @@ impl NodeRun {
 
         self.record.step = Step::Finished;
         self.record.stranded.clear();
+        self.record.cordoned_as_broken = false;
         cx.marks(&self.name).set_exclusion(false);
         Phase::Finishing
     }
 
-    /// kube-controller-manager removes the taints of a cordon and a reboot asynchronously. Until then, the forecast for the
-    /// next node would find no capacity on this one.
-    pub(super) fn await_untainted(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+    pub(super) fn record_finish(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         cx.save(&self.name, &self.record)?;
-
-        let is_tainted = cx
-            .nodes
-            .get(&self.name)
-            .is_some_and(|node| node.has_any_taint(&[UNSCHEDULABLE, NOT_READY, UNREACHABLE]));
-        if is_tainted && cx.stop.is_none() && self.timer.elapsed(cx.now) < STALL_WAIT {
-            let freshness = Freshness::Polled(self.timer.since, POLL_INTERVAL);
-            cx.read(Request::GetNode(self.name.clone()), freshness)?;
-            return Err(Pause::waiting(
-                "the node still has the taint of its cordon or its reboot",
-            ));
-        }
 
         if self.execution == Execution::Current {
             cx.has_proven_command = true;
@@ -172,6 +205,7 @@ impl NodeRun {
 
         // Its agents can still show their statuses from before the maintenance.
         if self.phase == Phase::Verifying {
+            self.test.delete_pod(cx);
             self.set_cordon(cx, true);
         }
     }

@@ -1,4 +1,4 @@
-//! Deletes the pre-pull pods that are no longer needed, including those of a crashed run.
+//! Deletes the pre-pull pods and the test pods that are no longer needed, including those of a crashed run.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -30,13 +30,16 @@ struct ForeignPods {
 }
 
 impl Deletions {
-    /// The deletion follows any request about the pod that is in flight, because they share their subject.
-    pub(super) fn add(&mut self, name: String, now: Timestamp) {
+    /// The deletion follows a creation that is in flight, because they share their subject.
+    fn add(&mut self, name: String, now: Timestamp) {
         // A request that was sent in this step must not count as the deletion.
         self.due.insert(name, now + SignedDuration::from_nanos(1));
     }
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        for name in std::mem::take(&mut cx.obsolete_pods) {
+            self.add(name, cx.now);
+        }
         self.add_leftovers(cx);
 
         self.due.retain(|name, since| {

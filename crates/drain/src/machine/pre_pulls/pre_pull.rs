@@ -3,17 +3,19 @@
 use belay_core::PodPhase;
 use belay_decide::view::STALL_WAIT;
 use belay_forecast::WorkloadId;
-use belay_inspect::pre_pull_pod::NAME_PREFIX;
 use jiff::{SignedDuration, Timestamp};
 
 use super::attempt::{AttemptUpdate, PullAttempt};
-use super::deletions::Deletions;
+use super::own_pod::MAX_PODS;
 use crate::consent;
 use crate::event::{Event, EventKind};
-use crate::machine::context::{Context, PrePullOrder};
+use crate::machine::context::{Context, ImageWait, PrePullOrder};
 use crate::machine::requests::Freshness;
 use crate::pod::Pod;
-use crate::protocol::{Request, Stop};
+use crate::protocol::Request;
+
+/// The pause before another pod tries to pull an image that had an error, or whose pod was lost.
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
 /// The longest time for which a slow pull delays an eviction.
 const MAX_WAIT: SignedDuration = SignedDuration::from_mins(10);
@@ -37,32 +39,33 @@ enum Phase {
     Pulled,
     /// The pod can leave. A pre-pull pod that still exists attracts the replacement.
     Released,
-    /// The run stops, because the replacement could not start.
-    Refused,
 }
 
 pub(super) struct PrePull {
     order: PrePullOrder,
-    number: usize,
     phase: Phase,
-    /// The nodes that fit and were not tried, with the best first.
+    /// The nodes that fit, in the order in which they are tried.
     targets: Vec<String>,
     attempt: Option<PullAttempt>,
-    /// Set once the registry has refused an image. Later attempts use only the nodes that have a copy.
-    refusal: Option<String>,
+    /// The earliest time for another attempt.
+    retry_at: Timestamp,
+    lost_pods: u32,
+    /// Why a node has not got the images. From then on, only a complete pull shows that the replacement can start.
+    error: Option<String>,
     /// When the pod was last on its node.
     seen_at: Option<Timestamp>,
 }
 
 impl PrePull {
-    pub(super) fn new(order: PrePullOrder, number: usize) -> Self {
+    pub(super) fn new(order: PrePullOrder) -> Self {
         Self {
             targets: order.planned.targets.clone().unwrap_or_default(),
+            retry_at: order.started_at,
             order,
-            number,
             phase: Phase::Queued,
             attempt: None,
-            refusal: None,
+            lost_pods: 0,
+            error: None,
             seen_at: None,
         }
     }
@@ -72,24 +75,35 @@ impl PrePull {
     }
 
     /// Returns the workload whose evictions must wait, and for what.
-    pub(super) fn wait(&self) -> Option<(WorkloadId, String)> {
+    pub(super) fn wait(&self, cx: &Context<'_>) -> Option<(WorkloadId, ImageWait)> {
         if matches!(self.phase, Phase::Pulled | Phase::Released) {
             return None;
         }
 
-        let message = match &self.attempt {
-            None => "its pre-pull has not started yet".to_owned(),
-            Some(attempt) => match attempt.refusal() {
-                Some(error) => attempt.describe(error),
-                None => format!("node {} is pulling its images", attempt.target),
-            },
+        let workload = &self.order.planned.workload;
+        let message = match (&self.error, &self.attempt) {
+            (Some(error), _) => format!(
+                "its replacement would not start: {error}. To accept an outage that may not end, add --accept {}",
+                consent::argument(workload)
+            ),
+            (None, Some(attempt)) => format!("node {} is pulling its images", attempt.target),
+            (None, None) => "its pre-pull has not started yet".to_owned(),
         };
-        Some((self.order.planned.workload.clone(), message))
+        let wait = ImageWait {
+            message,
+            is_required: self.is_required(cx),
+        };
+        Some((workload.clone(), wait))
+    }
+
+    /// Returns whether the pod must not leave without its images, because that outage may not end.
+    fn is_required(&self, cx: &Context<'_>) -> bool {
+        self.error.is_some() && !cx.options.consent.covers(&self.order.planned.workload)
     }
 
     /// Takes the next step, and returns whether the pre-pull is still needed. If not, queues the deletion of the
     /// pre-pull pod.
-    pub(super) fn advance(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions) -> bool {
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
         let PrePullOrder { node, planned, .. } = &self.order;
         let pod = cx
             .cache
@@ -105,7 +119,7 @@ impl PrePull {
                 let is_draining = cx.in_progress.contains(node);
                 let is_departing = cx.replacements.departing.contains(pod.uid());
                 if is_draining && is_departing && cx.stop.is_none() {
-                    self.prepare_target(cx, deletions, &pod);
+                    self.prepare_target(cx, &pod);
                 }
                 is_draining
             }
@@ -121,17 +135,15 @@ impl PrePull {
         };
 
         if !is_needed {
-            self.end(cx, deletions);
+            self.end(cx);
         }
         is_needed
     }
 
     /// Ends the current attempt, and queues the deletion of its pod.
-    pub(super) fn end(&mut self, cx: &Context<'_>, deletions: &mut Deletions) {
-        if let Some(attempt) = self.attempt.take()
-            && attempt.may_have_pod()
-        {
-            deletions.add(attempt.name, cx.now);
+    pub(super) fn end(&mut self, cx: &mut Context<'_>) {
+        if let Some(attempt) = self.attempt.take() {
+            attempt.end(cx);
         }
     }
 
@@ -142,10 +154,12 @@ impl PrePull {
     }
 
     /// Starts the pull when it is due, and follows it.
-    fn prepare_target(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions, pod: &Pod) {
+    fn prepare_target(&mut self, cx: &mut Context<'_>, pod: &Pod) {
         self.poll_target(cx);
 
         let must_start = match self.phase {
+            // The pod gets its pre-pull if it becomes ready before its eviction.
+            Phase::Queued if pod.is_down(cx.server_time()) => false,
             Phase::Queued => {
                 if let Err(cause) = self.order.planned.targets.clone() {
                     self.give_up(cx, &cause);
@@ -153,12 +167,11 @@ impl PrePull {
                 }
                 !self.awaits_own_handovers(cx)
             }
-            // Each target is tried once, so the deadline cannot be renewed indefinitely.
             Phase::Pulled => !self.has_open_target(cx),
-            Phase::Pulling { .. } | Phase::Released | Phase::Refused => false,
+            Phase::Pulling { .. } | Phase::Released => false,
         };
         if must_start {
-            self.end(cx, deletions);
+            self.end(cx);
             let patience = self.patience(cx);
             self.phase = Phase::Pulling {
                 latest_start: cx.now + MAX_START_DELAY.min(patience / 2),
@@ -171,47 +184,29 @@ impl PrePull {
             deadline,
         } = self.phase
         {
-            self.choose_target(cx, deletions, latest_start);
-            self.follow_attempt(cx, deletions, pod, deadline);
+            self.choose_target(cx, latest_start);
+            self.follow_attempt(cx, deadline);
         }
     }
 
-    /// Advances the current attempt. Without an update, gives up after the deadline or if the pod is down anyway,
-    /// except after a refusal that `--accept` does not cover.
-    fn follow_attempt(
-        &mut self,
-        cx: &mut Context<'_>,
-        deletions: &mut Deletions,
-        pod: &Pod,
-        deadline: Timestamp,
-    ) {
-        let is_overdue = cx.now >= deadline;
-        let update = match &mut self.attempt {
-            Some(attempt) => attempt.advance(cx, &self.order.planned, is_overdue),
-            None if self.targets.is_empty() => Some(AttemptUpdate::Failed(
-                "each node that fits is being drained".to_owned(),
-            )),
-            None => None,
-        };
-        if let Some(update) = update {
-            self.react(cx, deletions, update, is_overdue);
-            return;
+    /// Advances the current attempt. After the deadline, lets the pod leave unless its images are required.
+    fn follow_attempt(&mut self, cx: &mut Context<'_>, deadline: Timestamp) {
+        if let Some(attempt) = &mut self.attempt {
+            let had_pod = attempt.has_pod();
+            let update = attempt.advance(cx, &self.order.planned);
+            if attempt.has_pod() && !had_pod {
+                self.report(cx, EventKind::PrePullStarted);
+            }
+            self.react(cx, update);
+        } else if self.open_target(cx).is_none() {
+            self.give_up(cx, "each node that fits is being drained");
         }
 
-        // After a refusal, wait for the attempt's result. An eviction without the image would cause an outage that does
-        // not end.
-        let is_refused = self.refusal.is_some() || self.is_refusing();
-        if is_refused && !cx.options.consent.covers(&self.order.planned.workload) {
-            return;
-        }
-
-        if is_overdue {
+        if cx.now >= deadline && matches!(self.phase, Phase::Pulling { .. }) {
             self.give_up(
                 cx,
                 "the pull takes too long (half of --timeout, or ten minutes), so its images are not verified",
             );
-        } else if is_down(cx, pod) {
-            self.give_up(cx, "it is no longer ready");
         }
     }
 
@@ -229,11 +224,8 @@ impl PrePull {
             .is_some_and(|attempt| !is_closed(cx, &attempt.target))
     }
 
-    fn is_refusing(&self) -> bool {
-        self.attempt
-            .as_ref()
-            .and_then(PullAttempt::refusal)
-            .is_some()
+    fn open_target(&self, cx: &Context<'_>) -> Option<&String> {
+        self.targets.iter().find(|name| !is_closed(cx, name))
     }
 
     /// Leaves half of the node's remaining time for the evictions.
@@ -255,96 +247,78 @@ impl PrePull {
             .any(|workload| handover_may_pull_on(cx, workload, &self.order.node, target))
     }
 
-    /// Starts an attempt on the best open target if there is no attempt, or if its target is cordoned or deleted and it
-    /// has had no refusal. Until `latest_start`, a handover on the new target delays the attempt.
-    fn choose_target(
-        &mut self,
-        cx: &Context<'_>,
-        deletions: &mut Deletions,
-        latest_start: Timestamp,
-    ) {
-        if self.is_refusing() || self.has_open_target(cx) {
+    /// Starts an attempt on the best open target if there is no attempt, or if its target is cordoned or deleted. Until
+    /// `latest_start`, a handover on the new target delays the attempt.
+    fn choose_target(&mut self, cx: &mut Context<'_>, latest_start: Timestamp) {
+        if self.has_open_target(cx) {
             return;
         }
-        self.end(cx, deletions);
+        self.end(cx);
 
-        self.targets.retain(|name| !is_closed(cx, name));
-        let Some(target) = self.targets.first() else {
+        let Some(target) = self.open_target(cx).cloned() else {
             return;
         };
-        if cx.now < latest_start && pulls_for_handover(cx, target) {
-            return;
+        let is_delayed = cx.now < latest_start && pulls_for_handover(cx, &target);
+        if !is_delayed && cx.now >= self.retry_at {
+            self.attempt = Some(PullAttempt::new(cx, &self.order.planned, target));
         }
-
-        let name = format!(
-            "{}/{NAME_PREFIX}{}-{}-{}",
-            self.order.planned.workload.namespace().unwrap_or_default(),
-            cx.run_id(),
-            self.number,
-            self.targets.len()
-        );
-        let target = self.targets.remove(0);
-        self.attempt = Some(PullAttempt::new(name, target, cx.now));
     }
 
-    fn react(
-        &mut self,
-        cx: &mut Context<'_>,
-        deletions: &mut Deletions,
-        update: AttemptUpdate,
-        is_overdue: bool,
-    ) {
+    fn react(&mut self, cx: &mut Context<'_>, update: AttemptUpdate) {
         match update {
             AttemptUpdate::NothingToPull => self.phase = Phase::Released,
-            AttemptUpdate::Created => self.report(cx, EventKind::PrePullStarted),
+            AttemptUpdate::Pulling => {}
             AttemptUpdate::Pulled => {
                 self.report(cx, EventKind::PrePulled);
                 self.phase = Phase::Pulled;
+                self.error = None;
             }
-            AttemptUpdate::Failed(cause) => {
-                self.end(cx, deletions);
-                let has_other_copy = self.refusal.is_some() && !self.targets.is_empty();
-                if is_overdue || !has_other_copy {
-                    self.give_up(cx, &cause);
+            AttemptUpdate::Failing(error) => self.error = Some(error),
+            AttemptUpdate::Stuck(copies) => {
+                if !self.switch_to_copy(cx, &copies) {
+                    self.give_up(cx, "the pull keeps failing");
                 }
             }
-            AttemptUpdate::Refused(error, copies) => {
-                // Only a pre-pull shows that a copy is usable, because a kubelet can require credentials for it (KEP-2535).
-                let has_tried_copy = self.refusal.is_some();
-                self.refusal = self
-                    .attempt
-                    .as_ref()
-                    .map(|attempt| attempt.describe(&error));
-                self.end(cx, deletions);
-
-                self.targets.retain(|node| copies.contains(node));
-                if (has_tried_copy && is_overdue) || self.targets.is_empty() {
-                    self.give_up(cx, &error.message);
+            AttemptUpdate::Lost => {
+                self.end(cx);
+                self.retry_at = cx.now + RETRY_INTERVAL;
+                self.lost_pods += 1;
+                if self.lost_pods >= MAX_PODS {
+                    self.give_up(cx, "another client keeps deleting the pre-pull pod");
                 }
+            }
+            AttemptUpdate::Ended(cause) => {
+                self.end(cx);
+                self.retry_at = cx.now + RETRY_INTERVAL;
+                self.give_up(cx, &cause);
             }
         }
     }
 
-    /// Lets the pod leave without its images. If the registry has refused one, stops the run instead, unless `--accept`
-    /// specifies the workload.
+    /// Ends the attempt if another target has a copy of the image, and returns whether one has. Only a pre-pull shows
+    /// that a copy is usable, because a kubelet can require credentials for it (KEP-2535).
+    fn switch_to_copy(&mut self, cx: &mut Context<'_>, copies: &[String]) -> bool {
+        let current = self.attempt.as_ref().map(|attempt| &attempt.target);
+        let is_usable =
+            |name: &String| copies.contains(name) && Some(name) != current && !is_closed(cx, name);
+        if !self.targets.iter().any(is_usable) {
+            return false;
+        }
+
+        self.targets.sort_by_key(|name| !is_usable(name));
+        self.end(cx);
+        true
+    }
+
+    /// Lets the pod leave without its images, unless they are required.
     fn give_up(&mut self, cx: &mut Context<'_>, cause: &str) {
-        let PrePullOrder { node, planned, .. } = &self.order;
-        if let Some(refusal) = &self.refusal
-            && !cx.options.consent.covers(&planned.workload)
-        {
-            self.phase = Phase::Refused;
-            let message = format!(
-                "pod {} was not evicted, because its replacement would not start: {refusal}. Restore the image or its \
-                 credentials. To accept an outage that does not end, add --accept {}",
-                planned.pod,
-                consent::argument(&planned.workload)
-            );
-            cx.stop(node, Stop::Failed(message));
+        if self.is_required(cx) {
             return;
         }
 
         self.phase = Phase::Released;
-        let cause = self.refusal.as_deref().unwrap_or(cause);
+        let PrePullOrder { node, planned, .. } = &self.order;
+        let cause = self.error.as_deref().unwrap_or(cause);
         let message = format!(
             "pod {} will be evicted without a pre-pull: {cause}",
             planned.pod
@@ -367,13 +341,6 @@ impl PrePull {
 /// Returns whether a node can no longer take the replacement.
 fn is_closed(cx: &Context<'_>, name: &str) -> bool {
     cx.nodes.is_deleted(name) || cx.nodes.is_cordoned(name)
-}
-
-/// A pod that was ready a moment ago can be ready again.
-fn is_down(cx: &Context<'_>, pod: &Pod) -> bool {
-    pod.view
-        .unready_since
-        .is_some_and(|at| cx.server_time().duration_since(at) >= STALL_WAIT)
 }
 
 /// Returns whether all replicas of the workload have a node other than this one.

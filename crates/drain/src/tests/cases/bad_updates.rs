@@ -1,8 +1,10 @@
 //! Updates that break a node or its agents, or that delete Nodes.
 
-use super::{Case, SLEEP, agent, check, web};
+use super::{Case, SLEEP, agent, check, database, web};
 use crate::tests::flags::Flags;
-use crate::tests::scenario::{FOREVER, Fault, Maintenance, Name};
+use crate::tests::scenario::{
+    Defect, FOREVER, Fault, Incident, Maintenance, Name, Pulls, Seconds, TEST_POD,
+};
 use crate::tests::simulation::CRASHED;
 use crate::tests::workload::{Kind, Workload};
 
@@ -10,6 +12,206 @@ const DELETE: Maintenance = Maintenance::DeleteNode {
     successor_after: FOREVER,
 };
 const CONTROL_PLANE: &[Name] = &["cp1", "cp2", "cp3"];
+
+/// Returns an update that breaks each node for this time.
+fn bad_update(defect: Defect, seconds: Seconds) -> Incident {
+    Fault::BreakUpdate { defect, seconds }.at_setup()
+}
+
+/// Returns a run that must stop after the update of an empty first node.
+fn stops_after_first_node(name: &'static str, defect: Defect) -> Case {
+    Case {
+        name,
+        workloads: vec![web("n2"), database("n2")],
+        flags: Flags::named(&["n1", "n2", "n3"])
+            .exec(Maintenance::FAST_REBOOT)
+            .accept("restarts"),
+        incidents: vec![bad_update(defect, FOREVER)],
+        exit_codes: &[5],
+        absent: &["--exec starts for n2", "Evicted", "--skip-handover"],
+        summary: &[r#""unhealthy":["n1"]"#, r#""cordoned":["n1""#],
+        ..Case::default()
+    }
+}
+
+#[test]
+fn bad_update_reaches_one_node() {
+    check(&[
+        Case {
+            lines: &["exit with 5*n1 has the new condition NetworkUnavailable"],
+            ..stops_after_first_node("no network", Defect::NoNetwork)
+        },
+        Case {
+            lines: &["exit with 5*n1 has the new condition DiskPressure"],
+            ..stops_after_first_node("full disk", Defect::DiskPressure)
+        },
+        Case {
+            lines: &["exit with 5*gets no sandbox on finished node n1"],
+            ..stops_after_first_node("no sandbox", Defect::NoSandbox)
+        },
+        Case {
+            nodes: &["n1", "n2"],
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts"),
+            lines: &["exit with 5*web-new*keeps crashing on finished node n1"],
+            ..stops_after_first_node("containers crash", Defect::Crashes)
+        },
+        Case {
+            nodes: &["n1", "n2"],
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts"),
+            incidents: vec![
+                bad_update(Defect::NoSandbox, FOREVER),
+                Fault::SetPulls {
+                    workload: TEST_POD,
+                    pulls: Pulls::Forbidden,
+                }
+                .at_setup(),
+            ],
+            lines: &[
+                "Warning*gets no test pod",
+                "exit with 5*gets no sandbox on finished node n1",
+            ],
+            ..stops_after_first_node("no permission for a test pod", Defect::NoSandbox)
+        },
+        Case {
+            incidents: vec![
+                bad_update(Defect::NoSandbox, FOREVER),
+                Fault::DeletePrePulls.at("test pod is created").delayed(70),
+                Fault::DeletePrePulls.at("test pod is created").delayed(140),
+                Fault::DeletePrePulls.at("test pod is created").delayed(210),
+            ],
+            lines: &["exit with 5*sandbox"],
+            ..stops_after_first_node("test pods end without a sandbox", Defect::NoSandbox)
+        },
+        Case {
+            name: "accepted workload gets no sandbox",
+            nodes: &["n1", "n2"],
+            workloads: vec![database("n2")],
+            flags: Flags {
+                skip_pre_pull: true,
+                ..Flags::named(&["n1", "n2"]).exec(SLEEP).accept("shop/db")
+            },
+            incidents: vec![
+                Fault::BreakNode {
+                    node: "n1",
+                    defect: Defect::NoSandbox,
+                    seconds: FOREVER,
+                }
+                .at("--exec starts for n1"),
+            ],
+            exit_codes: &[5],
+            lines: &["exit with 5*db-0 gets no sandbox on finished node n1. Belay cordoned n1"],
+            ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn run_continues_once_the_node_is_healthy() {
+    check(&[
+        Case {
+            name: "defect passes within the timeout",
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![bad_update(Defect::NoNetwork, 150)],
+            lines: &["Waiting*NetworkUnavailable", "n3 NodeFinished"],
+            ..Case::default()
+        },
+        Case {
+            name: "next attempt uncordons the repaired node",
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            incidents: vec![
+                Fault::BreakNode {
+                    node: "n1",
+                    defect: Defect::NoSandbox,
+                    seconds: 450,
+                }
+                .at("--exec starts for n1"),
+            ],
+            exit_codes: &[5, 0],
+            lines: &["attempt 2", "n1 Uncordoned", "--exec starts for n2"],
+            summary: &[r#""cordoned":[]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "broken node is deleted during the next attempt",
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            incidents: vec![
+                Fault::BreakNode {
+                    node: "n1",
+                    defect: Defect::NoSandbox,
+                    seconds: FOREVER,
+                }
+                .at("--exec starts for n1"),
+                Fault::DeleteNode("n1").at("attempt 2").delayed(60),
+            ],
+            exit_codes: &[5, 0],
+            ..Case::default()
+        },
+        Case {
+            name: "namespace of the test pod does not exist",
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![
+                Fault::SetPulls {
+                    workload: TEST_POD,
+                    pulls: Pulls::NoNamespace,
+                }
+                .at_setup(),
+            ],
+            lines: &["Warning*gets no test pod*namespace does not exist"],
+            ..Case::default()
+        },
+        Case {
+            name: "pod on a finished node crashed before its workload moved",
+            workloads: vec![Workload::deployment("api", &["n2"]).startup(30)],
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            incidents: vec![
+                Fault::set_cordon("n3", true).at_setup(),
+                Fault::BreakNode {
+                    node: "n1",
+                    defect: Defect::Crashes,
+                    seconds: FOREVER,
+                }
+                .at_setup(),
+                Fault::Scale {
+                    workload: "api",
+                    replicas: 2,
+                }
+                .at("n1 Uncordoned"),
+                Fault::set_cordon("n3", false).at("pod api-new*on n1"),
+            ],
+            lines: &["pod api-new*on n1", "n2 Cordoned"],
+            absent: &["keeps crashing"],
+            ..Case::default()
+        },
+        Case {
+            name: "node had the condition before its update",
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![
+                Fault::BreakNode {
+                    node: "n1",
+                    defect: Defect::DiskPressure,
+                    seconds: FOREVER,
+                }
+                .at_setup(),
+            ],
+            starts_at: 30,
+            ..Case::default()
+        },
+        Case {
+            name: "newer revision crashes on a finished node",
+            workloads: vec![Workload::deployment("api", &["n1", "n3"])],
+            flags: Flags::named(&["n1", "n2"]).exec(Maintenance::Sleep(100)),
+            incidents: vec![
+                Fault::RollOut {
+                    workload: "api",
+                    is_broken: true,
+                }
+                .at("--exec starts for n2"),
+            ],
+            summary: &[r#""unhealthy":[]"#],
+            ..Case::default()
+        },
+    ]);
+}
 
 #[test]
 fn unhealthy_finished_node_holds_the_run() {

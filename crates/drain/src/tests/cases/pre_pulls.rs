@@ -68,6 +68,19 @@ fn pre_pull_shortens_the_outage() {
             ..with(Pulls::Take(90))
         },
         Case {
+            name: "pod is unready for a moment when its node starts",
+            incidents: vec![
+                set(Pulls::Take(90)).at_setup(),
+                Fault::FailProbes {
+                    workload: "db",
+                    seconds: 20,
+                }
+                .at("attempt 1"),
+            ],
+            lines: &["pod db-0 is ready on n1", "PrePulled", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
             name: "--skip-pre-pull",
             flags: Flags {
                 skip_pre_pull: true,
@@ -255,7 +268,7 @@ fn pre_pull_considers_the_other_pods_and_nodes() {
             name: "pinned pod",
             workloads: vec![database("n1").pinned()],
             flags: flags().exec(SLEEP),
-            absent: &["pre-pull"],
+            absent: &["pre-pull of db"],
             ..with(Pulls::Take(20))
         },
         Case {
@@ -290,7 +303,7 @@ fn failed_pre_pull_only_warns() {
                 at_most: 70,
             }),
             lines: &["Warning*takes too long", "Evicted shop/db-0"],
-            ..with(Pulls::Take(650))
+            ..with(Pulls::Take(655))
         },
         Case {
             name: "pod becomes unready",
@@ -302,7 +315,7 @@ fn failed_pre_pull_only_warns() {
                 }
                 .at("PrePullStarted"),
             ],
-            lines: &["Warning*no longer ready", "Evicted shop/db-0"],
+            lines: &["pod db-0 is not ready on n1", "Evicted shop/db-0"],
             absent: &["PrePulled"],
             ..moving_database()
         },
@@ -313,27 +326,19 @@ fn failed_pre_pull_only_warns() {
             ..with(Pulls::Undeletable)
         },
         Case {
-            name: "rate limit",
-            lines: &["Warning*429", "Evicted shop/db-0"],
-            ..with(Pulls::RateLimited)
-        },
-        Case {
-            name: "no pull starts",
-            lines: &["Warning*started no pull", "Evicted shop/db-0"],
-            ..with(Pulls::NeverStart)
-        },
-        Case {
             name: "kubelet rejects the pod",
-            lines: &["Warning*has failed", "Evicted shop/db-0"],
+            lines: &["Warning*has rejected", "Evicted shop/db-0"],
             ..with(Pulls::PodFails)
         },
         Case {
-            name: "another client deletes the pod",
+            name: "another client keeps deleting the pod",
             incidents: vec![
                 set(Pulls::Take(40)).at_setup(),
                 Fault::DeletePrePulls.at("PrePullStarted").delayed(5),
+                Fault::DeletePrePulls.at("PrePullStarted").delayed(20),
+                Fault::DeletePrePulls.at("PrePullStarted").delayed(35),
             ],
-            lines: &["Warning*was deleted", "Evicted shop/db-0"],
+            lines: &["Warning*keeps deleting", "Evicted shop/db-0"],
             ..moving_database()
         },
         Case {
@@ -366,6 +371,30 @@ fn missing_image_keeps_the_pod() {
             lines: &["exit with 5*image db (manifest unknown)*--accept shop/db"],
             absent: &["Evicted"],
             ..with(Pulls::NotFound)
+        },
+        Case {
+            name: "rate limit",
+            exit_codes: &[5],
+            lines: &["exit with 5*429"],
+            absent: &["Evicted"],
+            ..with(Pulls::RateLimited)
+        },
+        Case {
+            name: "rate limit passes",
+            incidents: vec![
+                set(Pulls::RateLimited).at_setup(),
+                set(Pulls::Take(5)).at("PrePullStarted").delayed(200),
+            ],
+            lines: &["Waiting*429", "PrePulled", "Evicted shop/db-0"],
+            absent: &["Warning"],
+            ..moving_database()
+        },
+        Case {
+            name: "no pull starts",
+            exit_codes: &[5],
+            lines: &["exit with 5*started no pull"],
+            absent: &["Evicted"],
+            ..with(Pulls::NeverStart)
         },
         Case {
             name: "half of the timeout is less than a minute",
@@ -411,7 +440,7 @@ fn missing_image_keeps_the_pod() {
                 set(Pulls::RateLimited).at("PrePullStarted").delayed(20),
             ],
             exit_codes: &[5],
-            lines: &["exit with 5*manifest unknown"],
+            lines: &["Waiting*manifest unknown", "exit with 5*429"],
             absent: &["Evicted"],
             ..moving_database()
         },

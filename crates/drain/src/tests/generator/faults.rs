@@ -27,11 +27,12 @@ const NODE_EVENTS: [&str; 11] = [
 const LATE_WORKLOADS: [Name; 3] = ["alpha", "beta", "gamma"];
 
 /// Each function draws one kind of fault. It returns `None` if the cluster has nothing that the fault could affect.
-const KINDS: [fn(&mut Faults<'_>) -> Option<Incident>; 17] = [
+const KINDS: [fn(&mut Faults<'_>) -> Option<Incident>; 18] = [
     |faults| faults.start_failure(),
     |faults| faults.probe_failure(),
     |faults| faults.crashing_containers(),
     |faults| faults.deleted_pod(),
+    |faults| faults.finished_job(),
     |faults| faults.rollout(),
     |faults| faults.scaling(),
     |faults| faults.closed_budget(),
@@ -146,6 +147,11 @@ impl<'a> Faults<'a> {
         let workload = self.workload(|workload| !workload.is_task())?.name;
         let node = self.node();
         Some(self.anytime(Fault::DeletePod { workload, node }))
+    }
+
+    fn finished_job(&mut self) -> Option<Incident> {
+        let job = self.workload(|workload| workload.is_task())?.name;
+        Some(self.anytime(Fault::FinishJob(job)))
     }
 
     fn rollout(&mut self) -> Option<Incident> {
@@ -298,10 +304,11 @@ impl<'a> Faults<'a> {
     }
 
     fn request_failure(&mut self) -> Incident {
-        let fault = match self.rng.below(5) {
+        let fault = match self.rng.below(6) {
             0 => Fault::FailRequests(1 + self.rng.below(5)),
             1 => Fault::StopApiServer(5 + self.up_to(15)),
             2 => Fault::Conflicts(5),
+            3 => Fault::StopWatches(5 + self.up_to(15)),
             _ => Fault::LoseResponses(1 + self.rng.below(3)),
         };
         self.anytime(fault)

@@ -9,9 +9,10 @@ use belay_objects::VolumeAttachment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
-use super::pod::Stage;
+use super::pod::{Obstacle, Stage};
 use super::{Attachment, Model, ModelNode, ModelPod, parse, timestamp};
-use crate::protocol::{ErrorKind, Reply, Request, RequestError};
+use crate::protocol::{ErrorKind, Reply, Request, RequestError, Sandbox};
+use crate::tests::scenario::Pulls;
 
 pub(crate) fn error(kind: ErrorKind, message: &str) -> RequestError {
     RequestError {
@@ -48,6 +49,7 @@ impl Model {
             }
             Request::GetOutlook { .. } => Reply::Outlook(Outlook::default()),
             Request::GetJobFailure(_) => Reply::JobFailure(false),
+            Request::GetSandbox(pod) => Reply::Sandbox(self.sandbox(&pod.uid)),
             Request::TryDetach { .. } => Reply::Written,
             Request::Detach { pod, detachment } => self.update_pod(&pod.uid, |metadata| {
                 held_pod::mark_for_drain(metadata, detachment)
@@ -58,6 +60,27 @@ impl Model {
             Request::Forecast { node, query } => self.plan(node, query)?,
             Request::Run { .. } => unreachable!("a command is no request to the API server"),
         })
+    }
+
+    /// Returns what the Events show. Those about a failure are lost for a pod without a volume.
+    fn sandbox(&self, uid: &str) -> Sandbox {
+        if let Some(pod) = self.images.pods.iter().find(|pod| pod.name == uid) {
+            let has_started = self.images.pulls.get(pod.image) != Some(&Pulls::NeverStart);
+            return if pod.has_sandbox && has_started {
+                Sandbox::Created
+            } else {
+                Sandbox::Unknown
+            };
+        }
+
+        match self
+            .pod(uid)
+            .map(|pod| (pod.obstacle, pod.workload.has_volume))
+        {
+            Some((Some(Obstacle::NoSandbox), true)) => Sandbox::Failed,
+            Some((Some(Obstacle::NoSandbox) | None, _)) | None => Sandbox::Unknown,
+            Some(_) => Sandbox::Created,
+        }
     }
 
     fn get_node(&self, name: &str) -> Reply {

@@ -31,6 +31,7 @@ pub(crate) struct ModelNode {
     pub(crate) excluded_at: Option<Seconds>,
     /// When another client last patched the Node.
     pub(crate) foreign_patch_at: Option<Seconds>,
+    pub(crate) was_uncordoned_by_client: bool,
     /// The defect whose condition the kubelet has reported.
     pub(crate) reported_defect: Option<Defect>,
     /// The boot ID that the kubelet has reported.
@@ -62,6 +63,7 @@ impl ModelNode {
             is_cordoned: false,
             excluded_at: None,
             foreign_patch_at: None,
+            was_uncordoned_by_client: false,
             reported_defect: None,
             boot: 0,
             renewed_at: now,

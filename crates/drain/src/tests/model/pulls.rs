@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Pod as Manifest;
 use serde_json::{Value, json};
 
 use super::kubelet::Kubelet;
-use super::{Model, Rendered, error, parse};
+use super::{Model, Rendered, error, parse, timestamp};
 use crate::pod::Pod;
 use crate::pre_pull::manifest::Original;
 use crate::protocol::{Change, ErrorKind, Observation, PrePullRequest, Reply, RequestError};
@@ -154,7 +155,9 @@ impl Model {
         let existing = self.images.pods.iter().find(|pod| pod.name == name);
         let pulls = existing.and_then(|pod| self.images.pulls.get(pod.image).copied());
         match request {
-            PrePullRequest::Prepare { pod, workload } => self.original(pod, workload.kind()),
+            PrePullRequest::Prepare(planned) => {
+                self.original(&planned.pod, planned.workload.kind())
+            }
             PrePullRequest::Create { .. } if existing.is_some() => {
                 Err(error(ErrorKind::Conflict, "the pod already exists"))
             }
@@ -162,14 +165,6 @@ impl Model {
                 manifest,
                 is_dry_run,
             } => self.create_pre_pull(name, json!(manifest), *is_dry_run),
-            PrePullRequest::GetStart => {
-                let copy =
-                    existing.and_then(|pod| self.images.copies.get(&(pod.node.clone(), pod.image)));
-                Ok(Reply::PullStart(copy.is_some()))
-            }
-            PrePullRequest::GetRetry { .. } => {
-                Ok(Reply::PullStart(matches!(pulls, Some(Pulls::Take(_)))))
-            }
             PrePullRequest::FindCopies { image } => {
                 let copies = self.images.copies.keys().filter(|(_, copy)| copy == image);
                 Ok(Reply::Copies(
@@ -198,9 +193,13 @@ impl Model {
             return Err(error(ErrorKind::Rejected, "you lack permission"));
         }
 
-        let pod = parse(&pod.rendered.as_ref().unwrap().json);
+        let pod: Manifest = parse(&pod.rendered.as_ref().unwrap().json);
         let owner = Some(parse(&self.app(workload).objects[kind][0]));
-        Ok(Reply::Original(Box::new(Original { pod, owner })))
+        Ok(Reply::Original(Box::new(Original {
+            replacement: pod.spec.clone(),
+            pod,
+            owner,
+        })))
     }
 
     fn create_pre_pull(
@@ -216,6 +215,9 @@ impl Model {
             Some(Pulls::Forbidden) => {
                 return Err(error(ErrorKind::Rejected, "you lack permission"));
             }
+            Some(Pulls::NoNamespace) => {
+                return Err(error(ErrorKind::Gone, "the namespace does not exist"));
+            }
             Some(Pulls::Rejected) => {
                 return Err(error(ErrorKind::Rejected, "a policy requires probes"));
             }
@@ -226,6 +228,7 @@ impl Model {
         }
 
         document["metadata"]["uid"] = json!(name);
+        document["metadata"]["creationTimestamp"] = json!(timestamp(self.now));
         document["status"] = json!({"phase": "Pending"});
         let admitted = parse(&document.to_string());
         if !is_dry_run {

@@ -7,7 +7,7 @@ use crate::protocol::{Change, Observation};
 use crate::scale::Scale;
 use crate::tests::scenario::Seconds;
 
-const VOLUME_DETACHMENT: Seconds = 20;
+pub(crate) const VOLUME_DETACHMENT: Seconds = 20;
 
 impl Model {
     /// Returns the JSON of the workloads' objects of one kind.

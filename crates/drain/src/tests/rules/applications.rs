@@ -6,6 +6,11 @@ use super::{NOTICE, Referee};
 use crate::tests::model::{Model, ModelPod};
 use crate::tests::workload::Workload;
 
+pub(super) fn fits_elsewhere(workload: &Workload, draining: &str, model: &Model) -> bool {
+    let mut others = model.nodes.iter().filter(|node| node.name != draining);
+    others.any(|node| model.fits(workload, node))
+}
+
 impl Referee {
     pub(super) fn follow_applications(&mut self, model: &Model) {
         let is_back = |name: &String| {
@@ -14,7 +19,10 @@ impl Referee {
                 .iter()
                 .any(|pod| pod.name == *name && pod.is_serving())
         };
-        self.attempt.disrupted.retain(|name, _| !is_back(name));
+        self.attempt.disrupted.retain(|name, workload| {
+            let serving = model.pods_of(workload.name).filter(|pod| pod.is_serving());
+            serving.count() < model.app(workload.name).replicas && !is_back(name)
+        });
 
         let has_task = model.apps.iter().any(|app| app.workload.is_task());
         let has_failed_node = self.selected.iter().any(|name| match model.node(name) {
@@ -39,7 +47,7 @@ impl Referee {
 
         for (name, peer) in &self.attempt.disrupted {
             ensure!(
-                peer.name == pod.workload.name || !self.can_recover(peer, model),
+                peer.name == pod.workload.name || !self.can_recover(peer, &pod.node, model),
                 "application: {} is evicted while {name} is unavailable",
                 pod.name
             );
@@ -50,11 +58,16 @@ impl Referee {
         Ok(())
     }
 
-    /// Returns whether a pod of the workload has a node now, or after a running maintenance.
-    fn can_recover(&self, workload: &Workload, model: &Model) -> bool {
+    /// Returns whether a pod of the workload has a node other than the draining one, now or after a running maintenance.
+    fn can_recover(&self, workload: &Workload, draining: &str, model: &Model) -> bool {
         let awaits_maintenance =
             workload.is_pinned && self.attempt.in_maintenance.contains(workload.nodes[0]);
-        awaits_maintenance || model.nodes.iter().any(|node| model.fits(workload, node))
+        // The forecast does not know the capacity that appears during the drain.
+        let had_node = self
+            .cordons
+            .get(draining)
+            .is_none_or(|cordon| !cordon.without_node.contains(workload.name));
+        awaits_maintenance || (had_node && fits_elsewhere(workload, draining, model))
     }
 
     /// Checks an eviction in a cluster whose capacity only this attempt's drains have reduced.
@@ -65,6 +78,7 @@ impl Referee {
     ) -> anyhow::Result<()> {
         let workload = &pod.workload;
         if model.app(workload.name).replicas < 2
+            || workload.nodes.len() < 2
             || workload.is_pinned
             || self.attempt.has_lost_capacity
         {

@@ -2,7 +2,7 @@
 
 use anyhow::{bail, ensure};
 
-use super::{NOTICE, Referee, track};
+use super::{NOTICE, Referee};
 use crate::protocol::{Outcome, Stop};
 use crate::tests::model::{Model, ModelNode, ModelPod, Obstacle};
 use crate::tests::scenario::{Defect, Seconds, TEST_POD};
@@ -30,7 +30,7 @@ impl Referee {
         let has_test_pods = !self.flags.skip_pre_pull && !model.images.pulls.contains_key(TEST_POD);
         if defect.condition().is_some() || (defect.prevents_sandboxes() && has_test_pods) {
             self.bad_updates
-                .insert(node.to_owned(), model.now + seconds);
+                .insert(node.to_owned(), (defect, model.now + seconds));
         }
     }
 
@@ -41,15 +41,14 @@ impl Referee {
         model: &Model,
     ) -> anyhow::Result<()> {
         let is_broken = |name: &String| {
-            let has_defect = model.node(name).is_some_and(|node| {
-                let is_new = self.updates[name].old_defect.is_none();
-                is_new && node.kubelet.defect(model.now).is_some()
-            });
-            has_defect
-                && self
-                    .bad_updates
-                    .get(name)
-                    .is_some_and(|end| model.now < *end)
+            let Some(&(defect, ends_at)) = self.bad_updates.get(name) else {
+                return false;
+            };
+            // Another fault can replace the defect.
+            let remains = model
+                .node(name)
+                .is_some_and(|node| node.kubelet.defect(model.now) == Some(defect));
+            remains && model.now < ends_at && self.updates[name].old_defect.is_none()
         };
         let others = self.updates.iter().filter(|(name, _)| *name != next);
         let (broken, good): (Vec<_>, Vec<_>) = others.partition(|(name, _)| is_broken(name));
@@ -68,29 +67,34 @@ impl Referee {
     pub(super) fn follow_failing_pods(&mut self, model: &Model) {
         let names: Vec<String> = self.updates.keys().cloned().collect();
         for name in names {
-            let is_failing = self.shows_defect(&name, model);
-            let update = self.updates.get_mut(&name).unwrap();
-            track(&mut update.failing_since, is_failing, model.now);
+            let pods = self.failing_pods(&name, model);
+            let failing_since = &mut self.updates.get_mut(&name).unwrap().failing_since;
+            failing_since.retain(|pod, _| pods.contains(pod));
+            for pod in pods {
+                failing_since.entry(pod).or_insert(model.now);
+            }
         }
     }
 
-    fn shows_defect(&self, name: &str, model: &Model) -> bool {
+    fn failing_pods(&self, name: &str, model: &Model) -> Vec<String> {
         let is_broken = model
             .node(name)
             .is_some_and(|node| node.kubelet.defect(model.now).is_some());
         if !is_broken || self.updates[name].succeeded_at.is_none() {
-            return false;
+            return Vec::new();
         }
 
-        let has_stuck_pre_pull = model.images.pods.iter().any(|pod| {
+        let own = model.images.pods.iter().filter(|pod| {
             let is_own = self.is_running && pod.created_at > self.attempt.started_at;
             let is_accepted = self.flags.accepts(pod.image);
             pod.node == name && pod.is_active() && !pod.has_sandbox && is_own && !is_accepted
         });
-        has_stuck_pre_pull
-            || model
-                .pods_on(name)
-                .any(|pod| cannot_start(pod) && self.replaces_good_pod(pod, model))
+        let replacements = model
+            .pods_on(name)
+            .filter(|pod| cannot_start(pod) && self.replaces_good_pod(pod, model));
+        own.map(|pod| pod.name.clone())
+            .chain(replacements.map(|pod| pod.name.clone()))
+            .collect()
     }
 
     /// Returns whether the pod replaces one of the same revision that served until Belay evicted or detached it.
@@ -100,7 +104,8 @@ impl Referee {
             pod.created_at >= debt.since && debt.revisions.contains(&pod.revision)
         });
         let follows_detachment = model.pods_of(workload).any(|old| {
-            let is_own = self.is_running && self.attempt.detached.contains(&old.uid);
+            let detached_at = self.attempt.detached.get(&old.uid);
+            let is_own = self.is_running && detached_at.is_some_and(|at| *at <= pod.created_at);
             is_own && old.is_detached && old.is_serving() && old.revision == pod.revision
         });
         (follows_eviction || follows_detachment) && !self.flags.accepts(workload)
@@ -121,6 +126,9 @@ impl Referee {
                 .filter(|since| update.is_finished && model.now - since > NOTICE);
             let by_pods = update
                 .failing_since
+                .values()
+                .copied()
+                .min()
                 .filter(|since| model.now - since >= EVIDENCE)
                 .map(|since| since + EVIDENCE - NOTICE);
             Some((name, by_status.or(by_pods)?))

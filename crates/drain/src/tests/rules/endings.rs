@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 
-use super::{NOTICE, Referee, harm};
+use super::{NOTICE, Referee};
 use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN, PROGRESS_ANNOTATION};
 use crate::protocol::Outcome;
 use crate::tests::model::{Model, ModelNode};
@@ -80,7 +80,7 @@ impl Referee {
             .iter()
             .filter(|pod| pod.is_detached && pod.is_active() && model.node(&pod.node).is_some())
         {
-            let is_inherited = !self.attempt.detached.contains(&pod.uid);
+            let is_inherited = !self.attempt.detached.contains_key(&pod.uid);
             ensure!(
                 is_inherited && !is_success,
                 "leftover: {} remains detached",
@@ -102,7 +102,8 @@ impl Referee {
             let name = &node.name;
             if is_success || self.attempt.patched.contains(name) {
                 ensure!(
-                    node.annotation(CLAIM_ANNOTATION).is_none(),
+                    node.annotation(CLAIM_ANNOTATION)
+                        .is_none_or(|claim| !claim.contains("attempt")),
                     "leftover: {name} remains claimed"
                 );
                 let is_excluded = node.exclusion() == Some(EXCLUDED_BY_DRAIN);
@@ -110,11 +111,13 @@ impl Referee {
                     node.is_cordoned || !is_excluded,
                     "leftover: {name} is schedulable, and keeps the label"
                 );
-                let has_just_changed = node
-                    .foreign_patch_at
-                    .is_some_and(|time| model.now - time <= NOTICE);
+                // The summary omits another client's cordon of a node that an earlier attempt has finished.
+                let is_excused = node.foreign_patch_at.is_some_and(|time| {
+                    let is_earlier = self.has_passed(name) && !self.attempt.passed.contains(name);
+                    is_earlier || model.now - time <= NOTICE
+                });
                 ensure!(
-                    outcome.summary.cordoned.contains(name) == node.is_cordoned || has_just_changed,
+                    outcome.summary.cordoned.contains(name) == node.is_cordoned || is_excused,
                     "the summary is wrong about the cordon of {name}"
                 );
             }
@@ -146,7 +149,7 @@ impl Referee {
                 "leftover: {name} remains cordoned"
             );
         } else if self.flags.skip_wait_seconds.is_none() && node.foreign_patch_at.is_none() {
-            harm::check_node_is_drained(node, model)?;
+            self.check_node_is_drained(node, model)?;
         }
         Ok(())
     }

@@ -2,40 +2,51 @@
 
 use anyhow::ensure;
 
-use super::{NOTICE, Referee};
+use super::{Cordon, NOTICE, Referee};
 use crate::tests::model::{Model, ModelNode, ModelPod};
 use crate::tests::workload::Kind;
 
-/// Returns whether only agents, completed pods and pods that tolerate the cordon remain on the node, and no volume.
-pub(super) fn is_empty(node: &str, model: &Model) -> bool {
-    let has_volume = model
-        .attachments
-        .iter()
-        .any(|attachment| attachment.node == node);
-    !has_volume
-        && model.pods_on(node).all(|pod| {
-            pod.workload.is_agent() || pod.is_terminal() || pod.workload.tolerates_cordon
-        })
-}
-
-pub(super) fn check_node_is_drained(node: &ModelNode, model: &Model) -> anyhow::Result<()> {
-    let is_just_uncordoned = node
-        .foreign_patch_at
-        .is_some_and(|time| model.now - time <= NOTICE);
-    if is_just_uncordoned {
-        return Ok(());
+impl Cordon {
+    /// Returns whether only agents, completed pods and pods that tolerate the cordon remain on the node, and no volume of an
+    /// evicted pod. Any other attachment can have leaked, so Belay only warns about it.
+    pub(super) fn is_empty(&self, node: &str, model: &Model) -> bool {
+        let has_volume = model
+            .attachments
+            .iter()
+            .any(|attachment| attachment.node == node && self.evicted.contains(attachment.volume));
+        !has_volume
+            && model.pods_on(node).all(|pod| {
+                pod.workload.is_agent() || pod.is_terminal() || pod.workload.tolerates_cordon
+            })
     }
-
-    ensure!(node.is_cordoned, "harm: {} is not cordoned", node.name);
-    ensure!(
-        is_empty(&node.name, model),
-        "harm: {} still has a pod or a volume",
-        node.name
-    );
-    Ok(())
 }
 
 impl Referee {
+    pub(super) fn check_node_is_drained(
+        &self,
+        node: &ModelNode,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        let is_just_uncordoned = node
+            .foreign_patch_at
+            .is_some_and(|time| model.now - time <= NOTICE);
+        if is_just_uncordoned {
+            return Ok(());
+        }
+
+        ensure!(node.is_cordoned, "harm: {} is not cordoned", node.name);
+        let unknown = Cordon::default();
+        let cordon = self.cordons.get(&node.name).unwrap_or(&unknown);
+        // A replacement that has returned while another client lifted the cordon seems to tolerate it. The outcomes
+        // judge the loss of that pod.
+        ensure!(
+            cordon.is_empty(&node.name, model) || node.was_uncordoned_by_client,
+            "harm: {} still has a pod or a volume",
+            node.name
+        );
+        Ok(())
+    }
+
     pub(super) fn note_unready_pod(&mut self, uid: &str, model: &Model) {
         if model.pod(uid).is_some_and(|pod| model.now >= pod.exits_at) {
             self.exited_pods.insert(uid.to_owned());

@@ -3,7 +3,7 @@
 use anyhow::{bail, ensure};
 
 use super::Referee;
-use crate::tests::model::Model;
+use crate::tests::model::{App, Model, ModelPod};
 use crate::tests::scenario::Seconds;
 use crate::tests::workload::Kind;
 
@@ -44,14 +44,15 @@ impl Referee {
         );
 
         let can_overtake = self.flags.nodes.is_empty() && !self.flags.until;
-        let has_capacity = model.nodes.iter().all(|node| node.name != "small");
+        // Any other pod can need the capacity of the Job's node.
+        let can_leave = |pod: &ModelPod| pod.workload.is_agent() || self.can_hand_over(pod, model);
         let waiting = self
             .selected
             .iter()
             .find(|name| !job.is_on(name) && !self.has_passed(name));
         if can_overtake
-            && has_capacity
             && let Some(name) = waiting
+            && model.pods_on(name).all(can_leave)
         {
             bail!("the Job on {} delays {name}", job.node);
         }
@@ -62,12 +63,22 @@ impl Referee {
     fn is_cluster_healthy(&self, model: &Model) -> bool {
         let since = model.now - SILENCE / 2;
         let mut pods = model.pods.iter().filter(|pod| !pod.is_terminal());
-        self.selected.iter().all(|name| model.node(name).is_some())
+        let is_complete = |app: &App| {
+            app.workload.is_task() || model.pods_of(app.workload.name).count() >= app.replicas
+        };
+        self.attempt.until_failed_at < since
+            && model.apps.iter().all(is_complete)
+            && self.selected.iter().all(|name| model.node(name).is_some())
             && model
                 .nodes
                 .iter()
                 .all(|node| node.is_ready() && node.readiness_changed_at < since)
+            && model
+                .nodes
+                .iter()
+                .all(|node| node.foreign_patch_at.is_none() && node.kubelet.defect(since).is_none())
             && pods.all(|pod| pod.is_serving() && pod.readiness_changed_at < since)
             && model.apps.iter().all(|app| app.budget_closed_until < since)
+            && model.images.pods.is_empty()
     }
 }

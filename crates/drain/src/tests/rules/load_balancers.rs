@@ -2,6 +2,7 @@
 
 use anyhow::{bail, ensure};
 
+use super::applications::fits_elsewhere;
 use super::{NOTICE, Referee, is_known_to_serve};
 use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN};
 use crate::tests::model::{Model, ModelNode};
@@ -30,9 +31,9 @@ impl Referee {
             .iter()
             .any(|node| takes_traffic(node, model.now));
         for (name, cordon) in &mut self.cordons {
-            let mut staying = model
-                .pods_on(name)
-                .filter(|pod| pod.workload.is_pinned || pod.workload.is_agent());
+            let mut staying = model.pods_on(name).filter(|pod| {
+                pod.workload.is_agent() || !fits_elsewhere(&pod.workload, name, model)
+            });
             let has_local_endpoint =
                 staying.any(|pod| pod.workload.exposure == Some(Exposure::Local));
             cordon.was_indispensable |= !has_other_node || has_local_endpoint;

@@ -29,6 +29,10 @@ struct Removal {
 pub(super) struct Outcomes {
     /// The workload of each pod that Belay has not stopped, and when the API last showed it as ready, by UID.
     last_ready: BTreeMap<String, (Name, Seconds)>,
+    /// The lowest [`required_pods`] of each workload that Belay can still believe, and when that was last true.
+    required: BTreeMap<Name, (usize, Seconds)>,
+    /// The UIDs of the pods that Belay has stopped, and that have not served since.
+    stopped: BTreeSet<String>,
     removals: Vec<Removal>,
     pub(super) debts: BTreeMap<Name, Debt>,
     /// The workloads that have had no serving pod in some second.
@@ -62,6 +66,11 @@ impl Outcomes {
             .count()
     }
 
+    fn believed_requirement(&self, app: &App) -> usize {
+        let known = self.required.get(app.workload.name);
+        known.map_or(required_pods(app), |(pods, _)| *pods)
+    }
+
     /// Returns whether the workload has lost a pod so recently that Belay need not know.
     pub(super) fn has_recent_setback(&self, workload: Name, model: &Model) -> bool {
         let ready = model.pods_of(workload).filter(|pod| pod.is_serving());
@@ -73,7 +82,7 @@ impl Outcomes {
         let app = model.app(pod.workload.name);
         is_service(app)
             && is_known_to_serve(pod, model.now)
-            && self.believed_pods(pod.workload.name) <= required_pods(app)
+            && self.believed_pods(pod.workload.name) <= self.believed_requirement(app)
     }
 }
 
@@ -85,6 +94,7 @@ impl Referee {
     /// Records that an eviction or a command is about to stop the pod.
     pub(super) fn note_removal(&mut self, pod: &ModelPod, model: &Model) {
         self.outcomes.last_ready.remove(&pod.uid);
+        self.outcomes.stopped.insert(pod.uid.clone());
         let workload = pod.workload.name;
         let was_serving = model.serves(pod) && is_known_to_serve(pod, model.now);
         if !was_serving || !is_service(model.app(workload)) {
@@ -116,8 +126,11 @@ impl Referee {
     pub(super) fn check_availability(&mut self, model: &Model) -> anyhow::Result<()> {
         let outcomes = &mut self.outcomes;
         for pod in model.pods.iter().filter(|pod| pod.is_serving()) {
+            if model.serves(pod) {
+                outcomes.stopped.remove(&pod.uid);
+            }
             // After a reboot, the API can still show a pod that Belay's command has stopped.
-            if model.serves(pod) || outcomes.last_ready.contains_key(&pod.uid) {
+            if !outcomes.stopped.contains(&pod.uid) {
                 let entry = (pod.workload.name, model.now);
                 outcomes.last_ready.insert(pod.uid.clone(), entry);
             }
@@ -130,6 +143,12 @@ impl Referee {
             let name = app.workload.name;
             if !model.pods_of(name).any(|pod| model.serves(pod)) {
                 outcomes.interrupted.insert(name);
+            }
+
+            let current = (required_pods(app), model.now);
+            let known = outcomes.required.entry(name).or_insert(current);
+            if current.0 <= known.0 || model.now - known.1 > NOTICE {
+                *known = current;
             }
         }
         outcomes
@@ -144,14 +163,15 @@ impl Referee {
 
     fn check_removal(&self, removal: &Removal, model: &Model) -> anyhow::Result<()> {
         let Removal { name, workload, .. } = removal;
-        let required = required_pods(model.app(workload));
+        let required = self.outcomes.believed_requirement(model.app(workload));
         let remaining = self.outcomes.believed_pods(workload);
         if remaining >= required || self.accepts_lasting_outage(workload) {
             return Ok(());
         }
 
+        // An accepted outage remains accepted after a scale-up to three members.
         ensure!(
-            required == 1,
+            required == 1 || model.app(workload).workload.nodes.len() < 3,
             "outcome: without {name}, {workload} has no majority"
         );
         ensure!(
@@ -170,7 +190,7 @@ impl Referee {
     }
 
     /// Returns whether another node has capacity for a replacement, at least after its own maintenance.
-    fn can_hand_over(&self, pod: &ModelPod, model: &Model) -> bool {
+    pub(super) fn can_hand_over(&self, pod: &ModelPod, model: &Model) -> bool {
         let workload = &pod.workload;
         let has_target = model.nodes.iter().any(|node| {
             let is_reliable = node.is_ready()
@@ -209,6 +229,9 @@ fn is_repaid(debt: &Debt, app: &App, model: &Model) -> bool {
         let pods = model.pods_of(app.workload.name);
         pods.filter(|pod| seems_to_run(pod))
     };
-    let new = running().filter(|pod| pod.created_at >= debt.since);
+    // Belay cannot distinguish a replacement from a pod that a scale-up has just created.
+    let new = running().filter(|pod| {
+        pod.created_at + NOTICE >= debt.since && pod.readiness_changed_at > debt.since
+    });
     new.count() >= debt.pods || running().count() >= app.replicas
 }

@@ -1,6 +1,6 @@
 //! A node is uncordoned as soon as it is back, and is finished only after its kubelet has reported its agents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
 
@@ -39,7 +39,7 @@ impl Referee {
             is_finished: false,
             unhealthy_since: None,
             old_defect: model.node(name).and_then(|node| node.reported_defect),
-            failing_since: None,
+            failing_since: BTreeMap::new(),
         };
         self.updates.insert(name.to_owned(), update);
         self.attempt.in_maintenance.insert(name.to_owned());
@@ -126,8 +126,10 @@ impl Referee {
         for (name, update) in &self.updates {
             let is_awaited =
                 !update.was_uncordoned && !update.is_hidden && self.attempt.signal.is_none();
+            let has_own_cordon =
+                |node: &ModelNode| node.is_cordoned && !node.was_uncordoned_by_client;
             if is_awaited
-                && model.node(name).is_some()
+                && model.node(name).is_some_and(has_own_cordon)
                 && let Some(since) = update.back_since
             {
                 ensure!(
@@ -142,7 +144,9 @@ impl Referee {
     pub(super) fn check_failed_nodes_are_cordoned(&self, model: &Model) -> anyhow::Result<()> {
         for name in &self.attempt.in_maintenance {
             let lacks_agent = !self.updates[name].awaited_agents.is_empty();
-            let is_schedulable = model.node(name).is_some_and(|node| !node.is_cordoned);
+            let is_schedulable = model
+                .node(name)
+                .is_some_and(|node| !node.is_cordoned && !node.was_uncordoned_by_client);
             ensure!(
                 !(lacks_agent && is_schedulable),
                 "the run leaves {name} schedulable without its agents"

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 
-use super::{Referee, harm, track};
+use super::{Referee, track};
 use crate::tests::model::Model;
 use crate::tests::scenario::Seconds;
 
@@ -12,7 +12,7 @@ const HOLD: Seconds = 60;
 impl Referee {
     pub(super) fn follow_stranded_pods(&mut self, model: &Model) {
         for (name, cordon) in &mut self.cordons {
-            let is_stranded = cordon.pinned_pod_left_at.is_some() && harm::is_empty(name, model);
+            let is_stranded = cordon.pinned_pod_left_at.is_some() && cordon.is_empty(name, model);
             track(&mut cordon.stranded_since, is_stranded, model.now);
         }
     }

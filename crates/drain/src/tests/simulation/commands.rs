@@ -20,6 +20,7 @@ pub(super) struct Commands {
     pub(super) defect: Option<(Defect, Seconds)>,
     /// When `--until` succeeds again.
     pub(super) healthy_at: Seconds,
+    pub(super) until_delay: Seconds,
 }
 
 impl Commands {
@@ -41,7 +42,7 @@ impl Simulation {
         self.model.log(format!("{} starts for {node}", flag.name()));
         let duration = match flag {
             CommandFlag::Exec => self.maintain(&node),
-            CommandFlag::Until => 1,
+            CommandFlag::Until => 1 + self.commands.until_delay,
         };
         let ends_at = self.model.now + duration;
         self.commands.running.insert(
@@ -111,7 +112,7 @@ impl Simulation {
             match flag {
                 CommandFlag::Exec if has_failed => self.referee.note_stop(&self.model),
                 CommandFlag::Exec => self.referee.note_success(&node, &self.model),
-                CommandFlag::Until => self.referee.note_until(&node, has_failed),
+                CommandFlag::Until => self.referee.note_until(&node, has_failed, now),
             }
 
             let verb = if has_failed { "fails" } else { "succeeds" };

@@ -4,10 +4,23 @@ use anyhow::{Context as _, ensure};
 use belay_forecast::{FindingReason, Forecast};
 
 use super::Simulation;
+use crate::tests::model::VOLUME_DETACHMENT;
 use crate::tests::scenario::Seconds;
 
+/// A factor says nothing about a drain of a few seconds. `--until` can add this much to a node, and pods that exit
+/// before the end of their grace period can save it.
+const NODE_OVERHEAD: Seconds = 10;
+
+/// How many requests the drain of an empty node sends one after another.
+const NODE_REQUESTS: Seconds = 6;
+
 impl Simulation {
-    pub(super) fn compare_with(&mut self, forecast: &Forecast) -> anyhow::Result<()> {
+    pub(super) fn compare_with(&mut self, forecast: &Forecast, lag: Seconds) -> anyhow::Result<()> {
+        // No object shows how long a Job runs, which decides the order of the nodes.
+        if self.model.apps.iter().any(|app| app.workload.is_task()) {
+            return Ok(());
+        }
+
         for name in self.referee.interrupted_workloads() {
             let is_forecast = forecast.findings.iter().any(|finding| {
                 let is_outage = matches!(
@@ -19,19 +32,22 @@ impl Simulation {
             ensure!(is_forecast, "forecast: it lacks the outage of {name}");
         }
 
-        // No object shows how long a Job runs.
-        if self.model.apps.iter().any(|app| app.workload.is_task()) {
-            return Ok(());
-        }
         let estimate = forecast
             .estimated_seconds
             .context("forecast: it is blocked")? as Seconds;
-        let duration = self.model.now;
+        // The estimate ends with the last drain, before its replacements are available.
+        let duration = self.referee.last_finish_at;
         self.model.log(format!(
             "the run took {duration} s, and its forecast {estimate} s"
         ));
+
+        // No object shows the delays of requests and of a volume's detachment.
+        let has_volume = self.model.apps.iter().any(|app| app.workload.has_volume);
+        let detachment = if has_volume { VOLUME_DETACHMENT } else { 0 };
+        let per_node = NODE_OVERHEAD + NODE_REQUESTS * lag;
+        let overhead = per_node * forecast.nodes.len() as Seconds + detachment;
         ensure!(
-            duration <= 2 * estimate && estimate <= 2 * duration,
+            duration.max(estimate) <= 2 * duration.min(estimate) + overhead,
             "forecast: the run took {duration} s instead of {estimate} s"
         );
         Ok(())

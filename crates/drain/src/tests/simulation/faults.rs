@@ -111,7 +111,9 @@ impl Simulation {
             Fault::DeleteNode(node) => model.delete_node(node),
             Fault::PatchNode { node, patch } => {
                 model.update_node(node, |node| {
+                    let was_cordoned = node.is_cordoned;
                     node.patch(&patch, now);
+                    node.was_uncordoned_by_client |= was_cordoned && !node.is_cordoned;
                     node.foreign_patch_at = Some(now);
                 });
             }
@@ -134,6 +136,7 @@ impl Simulation {
                 self.commands.failing_nodes.insert(node);
             }
             Fault::FailUntil(seconds) => self.commands.healthy_at = now + seconds,
+            Fault::SlowUntil(seconds) => self.commands.until_delay = seconds,
             Fault::FailRequests(count) => self.network.failing_requests = count,
             Fault::LoseResponses(count) => self.network.lost_responses = count,
             Fault::Conflicts(seconds) => self.network.conflicts_until = now + seconds,
@@ -141,11 +144,13 @@ impl Simulation {
             // The remaining faults need a running process.
             _ if !self.is_running => {}
             Fault::StopApiServer(seconds) => {
-                self.network.down_until = Some(now + seconds);
-                self.network.deliver(
-                    Observation::WatchProblem(Some("connection refused".to_owned())),
-                    now,
-                );
+                self.network.down_until = now + seconds;
+                self.network.stop_watches(now, seconds);
+            }
+            Fault::StopWatches(seconds) => self.network.stop_watches(now, seconds),
+            Fault::DelayWatches(seconds) => {
+                self.network.flush(model);
+                self.network.watches_delayed_until = now + seconds;
             }
             Fault::Interrupt => self
                 .network

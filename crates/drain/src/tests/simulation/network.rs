@@ -22,8 +22,11 @@ pub(super) struct Network {
     pub(super) failing_requests: usize,
     pub(super) lost_responses: usize,
     pub(super) conflicts_until: Seconds,
-    /// When the API server returns, if it is down.
-    pub(super) down_until: Option<Seconds>,
+    /// Until this time, the API server is down.
+    pub(super) down_until: Seconds,
+    /// When the watches start again, if they have failed.
+    watches_return_at: Option<Seconds>,
+    pub(super) watches_delayed_until: Seconds,
 }
 
 fn take_arrived<T>(messages: &mut Vec<InFlight<T>>, now: Seconds) -> Vec<T> {
@@ -55,11 +58,18 @@ impl Network {
 
     /// Starts the watches.
     pub(super) fn connect(&mut self, model: &mut Model) {
-        self.down_until = None;
+        self.down_until = 0;
+        self.watches_return_at = None;
         model.events.clear();
         for observation in model.list() {
             self.deliver(observation, model.now);
         }
+    }
+
+    pub(super) fn stop_watches(&mut self, now: Seconds, seconds: Seconds) {
+        self.watches_return_at = self.watches_return_at.max(Some(now + seconds));
+        let problem = "connection refused".to_owned();
+        self.deliver(Observation::WatchProblem(Some(problem)), now);
     }
 
     pub(super) fn disconnect(&mut self) {
@@ -93,7 +103,13 @@ impl Network {
 
     /// Returns what reaches the machine now.
     pub(super) fn receive(&mut self, model: &mut Model) -> Vec<Observation> {
-        match self.down_until {
+        self.flush(model);
+        take_arrived(&mut self.observations, model.now)
+    }
+
+    /// Sends the model's new watch events.
+    pub(super) fn flush(&mut self, model: &mut Model) {
+        match self.watches_return_at {
             Some(time) if model.now >= time => self.connect(model),
             Some(_) => model.events.clear(),
             None => {}
@@ -108,9 +124,8 @@ impl Network {
             let arrives_at = earlier
                 .map(|one| one.arrives_at)
                 .fold(self.arrival(model), Seconds::max);
-            self.deliver(event, arrives_at);
+            self.deliver(event, arrives_at.max(self.watches_delayed_until));
         }
-        take_arrived(&mut self.observations, model.now)
     }
 
     /// Most messages are fast.
@@ -121,7 +136,7 @@ impl Network {
 
     /// Returns the error of a request that has no effect.
     fn rejection(&mut self, request: &Request, now: Seconds) -> Option<RequestError> {
-        if self.down_until.is_some() || self.failing_requests > 0 {
+        if now < self.down_until || self.failing_requests > 0 {
             self.failing_requests = self.failing_requests.saturating_sub(1);
             return Some(error(ErrorKind::Unavailable, "connection refused"));
         }
