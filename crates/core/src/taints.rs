@@ -59,13 +59,22 @@ pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// Set while the NetworkUnavailable condition is `True`.
 pub const NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
 
+/// Set while the DiskPressure condition is `True`.
+pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
+
+/// Set while the MemoryPressure condition is `True`.
+pub const MEMORY_PRESSURE: &str = "node.kubernetes.io/memory-pressure";
+
+/// Set while the PIDPressure condition is `True`.
+pub const PID_PRESSURE: &str = "node.kubernetes.io/pid-pressure";
+
 /// Each condition that keeps new pods off a Ready node while it is `True`, and the taint that Kubernetes derives from it
 /// (`nodeConditionToTaintKeyStatusMap` in `pkg/controller/nodelifecycle`).
 pub const BY_CONDITION: [(&str, &str); 4] = [
     ("NetworkUnavailable", NETWORK_UNAVAILABLE),
-    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
-    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
-    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+    ("DiskPressure", DISK_PRESSURE),
+    ("MemoryPressure", MEMORY_PRESSURE),
+    ("PIDPressure", PID_PRESSURE),
 ];
 
 /// Set on a cordoned node.

@@ -4,7 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::node_pool::KARPENTER;
-use belay_core::taints::{NETWORK_UNAVAILABLE, NOT_READY, UNREACHABLE, UNSCHEDULABLE};
+use belay_core::taints::{
+    DISK_PRESSURE, MEMORY_PRESSURE, NETWORK_UNAVAILABLE, NOT_READY, PID_PRESSURE, UNREACHABLE,
+    UNSCHEDULABLE,
+};
 use belay_objects as objects;
 use belay_objects::{Annotations, DaemonSet, PodSpec, Toleration};
 
@@ -24,9 +27,9 @@ const TEMPLATE_GENERATION: &str = "pod-template-generation";
 const TOLERATED: [(&str, &str); 6] = [
     (NOT_READY, "NoExecute"),
     (UNREACHABLE, "NoExecute"),
-    ("node.kubernetes.io/disk-pressure", "NoSchedule"),
-    ("node.kubernetes.io/memory-pressure", "NoSchedule"),
-    ("node.kubernetes.io/pid-pressure", "NoSchedule"),
+    (DISK_PRESSURE, "NoSchedule"),
+    (MEMORY_PRESSURE, "NoSchedule"),
+    (PID_PRESSURE, "NoSchedule"),
     (UNSCHEDULABLE, "NoSchedule"),
 ];
 
