@@ -66,8 +66,12 @@ fn pre_pull_has_the_pull_secret_of_the_replacement() {
         run.exits_with(0).await?;
         run.event("PrePulled", "db-0").await?;
 
-        let Some(WatchEvent::Added(pod)) = events.try_next().await? else {
-            bail!("the watch shows no pre-pull pod: {run}");
+        let pod = loop {
+            match events.try_next().await? {
+                Some(WatchEvent::Added(pod)) => break pod,
+                Some(WatchEvent::Bookmark(_)) => {}
+                other => bail!("the watch shows {other:?} instead of a pre-pull pod: {run}"),
+            }
         };
         let secrets = json!(pod)["spec"]["imagePullSecrets"].take();
         ensure!(secrets == json!([{"name": "new"}]), "{secrets}");

@@ -56,6 +56,7 @@ struct DepartingWorkload {
 }
 
 /// The next step of one pod.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct PodDecision {
     pub(super) pod: Rc<Pod>,
     pub(super) workload: WorkloadId,

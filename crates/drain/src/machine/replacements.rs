@@ -239,8 +239,8 @@ impl MovedWorkload {
         if self.recovery.revisions.is_empty() {
             return;
         }
-        let served = self.originals.values().filter(|has_served| **has_served);
-        self.recovery.pods = self.recovery.pods.max(served.count() as u32);
+        let counted = self.originals.values().filter(|has_served| **has_served);
+        self.recovery.pods = self.recovery.pods.max(counted.count() as u32);
 
         // The workload can also grow before its pod leaves.
         let is_counted = |pod: &&&Rc<Pod>| serves(pod) && !pod.is_detached_by_drain();

@@ -240,6 +240,8 @@ pub(super) enum Fault {
     },
     /// The next `--exec` that ends for this node fails.
     FailCommand(Name),
+    /// Like [`Self::FailCommand`], but a signal from another process ends the command.
+    KillCommand(Name),
     FailUntil(Seconds),
     /// Each further `--until` runs this much longer.
     SlowUntil(Seconds),

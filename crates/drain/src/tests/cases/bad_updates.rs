@@ -106,6 +106,47 @@ fn bad_update_reaches_one_node() {
 }
 
 #[test]
+fn replacement_shows_a_broken_node() {
+    let moved = |name, defect, database| Case {
+        name,
+        nodes: &["n1", "n2"],
+        workloads: vec![database],
+        flags: Flags {
+            skip_pre_pull: true,
+            ..Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts")
+        },
+        incidents: vec![
+            Fault::BreakNode {
+                node: "n1",
+                defect,
+                seconds: FOREVER,
+            }
+            .at("--exec starts for n1"),
+        ],
+        exit_codes: &[5],
+        summary: &[r#""unhealthy":["n1"]"#],
+        ..Case::default()
+    };
+    let with_volume = Workload {
+        has_volume: true,
+        ..database("n2")
+    };
+
+    check(&[
+        moved(
+            "it is ready between its crashes",
+            Defect::Crashes,
+            database("n2").startup(0),
+        ),
+        moved(
+            "it has a volume, but no sandbox",
+            Defect::NoSandbox,
+            with_volume,
+        ),
+    ]);
+}
+
+#[test]
 fn run_continues_once_the_node_is_healthy() {
     check(&[
         Case {

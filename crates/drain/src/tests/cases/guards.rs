@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{Case, SLEEP, check, database, web};
 use crate::node::CLAIM_ANNOTATION;
 use crate::tests::flags::Flags;
-use crate::tests::scenario::{FOREVER, Fault, Pulls};
+use crate::tests::scenario::{FOREVER, Fault, Maintenance, Pulls};
 use crate::tests::workload::Workload;
 
 #[test]
@@ -33,7 +33,7 @@ fn other_client_stops_the_run() {
         Case {
             name: "another run claims the next node",
             incidents: vec![take("n2").at("n1 Detached")],
-            lines: &["n1 NodeFinished"],
+            lines: &["n1 NodeFinished", "exit with 5*is working on node n2"],
             absent: &["request to cordon n2"],
             ..upgrade()
         },
@@ -146,12 +146,53 @@ fn eviction_waits_for_current_facts() {
 }
 
 #[test]
+fn last_pod_remains_if_its_siblings_fail_after_the_forecast() {
+    let reject = |workload, seconds, line: &str| Fault::RejectPods { workload, seconds }.at(line);
+    let delete = |workload, node, line: &str| Fault::DeletePod { workload, node }.at(line);
+
+    check(&[
+        Case {
+            name: "outage is not accepted",
+            workloads: vec![Workload::stateful_set("db", &["n1", "n2"])],
+            incidents: vec![
+                reject("db", FOREVER, "request to cordon n1"),
+                delete("db", "n2", "request to cordon n1"),
+            ],
+            exit_codes: &[5],
+            absent: &["Evicted"],
+            ..Case::default()
+        },
+        Case {
+            name: "two nodes decide in the same step",
+            nodes: &["n1", "n2", "n3", "n4"],
+            workloads: vec![
+                web("n1"),
+                Workload::deployment("api", &["n2"]),
+                Workload::deployment("fleet", &["n1", "n2", "n3", "n3", "n3", "n4", "n4", "n4"]),
+            ],
+            flags: Flags::named(&["n1", "n2"]).parallel(2),
+            incidents: vec![
+                reject("web", 20, "n1 Cordoned"),
+                reject("api", 20, "n1 Cordoned"),
+                reject("fleet", FOREVER, "n2 Detached"),
+                delete("fleet", "n3", "n2 Detached"),
+                delete("fleet", "n4", "n2 Detached"),
+            ],
+            exit_codes: &[5],
+            lines: &["n2 Detached", "Evicted shop/fleet-0"],
+            absent: &["Evicted shop/fleet-1"],
+            ..Case::default()
+        },
+    ]);
+}
+
+#[test]
 fn failing_replacement_delays_the_next_node() {
     check(&[Case {
         name: "replacement crashes for two minutes",
-        nodes: &["n1", "n2", "n3", "n4"],
-        workloads: vec![Workload::deployment("api", &["n1", "n4"])],
-        flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+        nodes: &["n1", "n2", "n3", "small"],
+        workloads: vec![Workload::deployment("api", &["n1", "n3"]).large()],
+        flags: Flags::named(&["n1", "small"]).exec(Maintenance::Sleep(30)),
         incidents: vec![
             Fault::CrashContainers {
                 workload: "api",
@@ -161,7 +202,7 @@ fn failing_replacement_delays_the_next_node() {
             Fault::Interrupt.at("n1 NodeFinished").delayed(60),
         ],
         exit_codes: &[130],
-        absent: &["request to cordon n2"],
+        absent: &["request to cordon small"],
         ..Case::default()
     }]);
 }

@@ -57,6 +57,14 @@ fn failed_command_stops_the_run() {
             ..Case::default()
         },
         Case {
+            name: "another process kills the command",
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            incidents: vec![Fault::KillCommand("n1").at_setup()],
+            exit_codes: &[5],
+            summary: &[r#""cordoned":["n1"]"#, r#""interruptedCommands":["n1"]"#],
+            ..Case::default()
+        },
+        Case {
             name: "running maintenance finishes",
             nodes: &["n1", "n2", "n3", "n4"],
             workloads: vec![web("n3")],

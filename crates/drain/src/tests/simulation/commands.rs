@@ -1,6 +1,6 @@
 //! The commands of `--exec` and `--until`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Simulation;
 use crate::protocol::{CommandFlag, CommandStatus, Observation, Reply, RequestId};
@@ -15,7 +15,8 @@ struct Command {
 #[derive(Default)]
 pub(super) struct Commands {
     running: BTreeMap<RequestId, Command>,
-    pub(super) failing_nodes: BTreeSet<Name>,
+    /// The exit code of the next `--exec` for each node, unless it succeeds. `None` stands for a signal.
+    pub(super) failures: BTreeMap<Name, Option<i32>>,
     /// What each `--exec` does to its node, and for how long.
     pub(super) defect: Option<(Defect, Seconds)>,
     /// When `--until` succeeds again.
@@ -105,10 +106,11 @@ impl Simulation {
             .running
             .extract_if(.., |_, command| command.ends_at <= now);
         for (id, Command { flag, node, .. }) in ended {
-            let has_failed = match flag {
-                CommandFlag::Exec => self.commands.failing_nodes.remove(node.as_str()),
-                CommandFlag::Until => now < self.commands.healthy_at,
+            let code = match flag {
+                CommandFlag::Exec => self.commands.failures.remove(&*node).unwrap_or(Some(0)),
+                CommandFlag::Until => Some(i32::from(now < self.commands.healthy_at)),
             };
+            let has_failed = code != Some(0);
             match flag {
                 CommandFlag::Exec if has_failed => self.referee.note_stop(&self.model),
                 CommandFlag::Exec => self.referee.note_success(&node, &self.model),
@@ -118,10 +120,9 @@ impl Simulation {
             let verb = if has_failed { "fails" } else { "succeeds" };
             self.model.log(format!("{} {verb} for {node}", flag.name()));
 
-            let code = i32::from(has_failed);
             let status = CommandStatus {
-                code: Some(code),
-                description: format!("exit status: {code}"),
+                code,
+                description: format!("exit status: {code:?}"),
             };
             self.network
                 .deliver(Observation::Response(id, Ok(Reply::Exited(status))), now);

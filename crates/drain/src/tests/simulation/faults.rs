@@ -133,7 +133,10 @@ impl Simulation {
             Fault::DeletePrePulls => model.remove_pre_pulls(|_| true),
 
             Fault::FailCommand(node) => {
-                self.commands.failing_nodes.insert(node);
+                self.commands.failures.insert(node, Some(1));
+            }
+            Fault::KillCommand(node) => {
+                self.commands.failures.insert(node, None);
             }
             Fault::FailUntil(seconds) => self.commands.healthy_at = now + seconds,
             Fault::SlowUntil(seconds) => self.commands.until_delay = seconds,
