@@ -31,6 +31,7 @@ const RARE_SEEDS: &[u64] = &[
     44434, // A node reboots again before it has reported its boot ID.
     48589, // Another client has cordoned the broken node.
     57200, // A scale-up makes up for a replacement that crashes.
+    71545, // The forecast includes the wait for a member that finds no node.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::eviction::{BudgetCheck, ClientRules};
 use belay_decide::evictors::{Cordons, DrainStrategy};
 use belay_decide::order::ClientOrder;
+use belay_decide::view::STALL_WAIT;
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
@@ -459,7 +460,12 @@ impl Run<'_> {
             .denied
             .iter()
             .any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
-        let is_queued = self.advance_standalone(node, is_stalled && !has_denial);
+        let awaits_recovery = is_stalled && !has_denial;
+        if awaits_recovery && self.inventory.is_standalone {
+            // The command needs this long to see that a replacement does not start.
+            self.now += STALL_WAIT.unsigned_abs().as_secs();
+        }
+        let is_queued = self.advance_standalone(node, awaits_recovery);
         let is_stalled = is_stalled && has_denial;
 
         let Some(drain) = self.drains.active.get(&node) else {

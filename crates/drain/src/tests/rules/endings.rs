@@ -7,6 +7,11 @@ use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN, PROGRESS_ANNOTATION};
 use crate::protocol::Outcome;
 use crate::tests::model::{Model, ModelNode};
 
+fn announces_command(node: &ModelNode) -> bool {
+    let record = node.annotation(PROGRESS_ANNOTATION);
+    record.is_some_and(|record| record.contains("residents"))
+}
+
 impl Referee {
     pub(crate) fn note_success(&mut self, name: &str, model: &Model) {
         self.updates.get_mut(name).unwrap().succeeded_at = Some(model.now);
@@ -14,6 +19,13 @@ impl Referee {
 
     /// A crash hides each success that the machine has not had the time to record.
     pub(crate) fn note_crash(&mut self, model: &Model) {
+        // A record announces each command, so the next attempt must assume that it has started.
+        for (name, cordon) in &mut self.cordons {
+            if model.node(name).is_some_and(announces_command) {
+                cordon.pinned_pod_left_at = None;
+            }
+        }
+
         for name in &self.attempt.in_maintenance {
             let update = &self.updates[name];
             let is_recent = update
@@ -30,11 +42,8 @@ impl Referee {
             "the command for {name} starts after the stop"
         );
 
-        let record = model
-            .node(name)
-            .and_then(|node| node.annotation(PROGRESS_ANNOTATION));
         ensure!(
-            model.node(name).is_none() || record.is_some_and(|record| record.contains("residents")),
+            model.node(name).is_none_or(announces_command),
             "the command for {name} starts, but a later attempt would not know what ran on the node"
         );
 

@@ -16,6 +16,8 @@ pub(super) struct Debt {
     pub(super) since: Seconds,
     pub(super) revisions: BTreeSet<usize>,
     pods: usize,
+    /// The most pods that ran before Belay took one.
+    running_before: usize,
 }
 
 /// A serving pod that Belay has stopped since the previous check.
@@ -114,7 +116,10 @@ impl Referee {
             since: model.now,
             revisions: BTreeSet::new(),
             pods: 0,
+            running_before: 0,
         });
+        let running = model.pods_of(workload).filter(|pod| seems_to_run(pod));
+        debt.running_before = debt.running_before.max(running.count());
         debt.revisions.insert(pod.revision);
         // A replacement that moves again is already owed.
         if pod.created_at < debt.since || debt.pods == 0 {
@@ -233,5 +238,5 @@ fn is_repaid(debt: &Debt, app: &App, model: &Model) -> bool {
     let new = running().filter(|pod| {
         pod.created_at + NOTICE >= debt.since && pod.readiness_changed_at > debt.since
     });
-    new.count() >= debt.pods || running().count() >= app.replicas
+    new.count() >= debt.pods || running().count() >= app.replicas.min(debt.running_before.max(1))
 }
