@@ -60,18 +60,17 @@ fn pre_pull_has_the_pull_secret_of_the_replacement() {
         ns.nodes(1).await?;
 
         let operator = Operator::with_pre_pulls(ns).await?;
-        let labeled = WatchParams::default().labels(LABEL);
-        let mut events = ns.api::<Pod>().watch(&labeled, "0").await?.boxed();
+        let labeled = WatchParams::default().labels(LABEL).disable_bookmarks();
+        let list = ns.api::<Pod>().list(&ListParams::default()).await?;
+        let version = list.metadata.resource_version.unwrap_or_default();
+        let mut events = ns.api::<Pod>().watch(&labeled, &version).await?.boxed();
         let run = operator.drain(&[&node, "--accept=restarts"]).await?;
         run.exits_with(0).await?;
         run.event("PrePulled", "db-0").await?;
 
-        let pod = loop {
-            match events.try_next().await? {
-                Some(WatchEvent::Added(pod)) => break pod,
-                Some(WatchEvent::Bookmark(_)) => {}
-                other => bail!("the watch shows {other:?} instead of a pre-pull pod: {run}"),
-            }
+        let event = events.try_next().await?;
+        let Some(WatchEvent::Added(pod)) = event else {
+            bail!("the watch shows {event:?} instead of a pre-pull pod: {run}");
         };
         let secrets = json!(pod)["spec"]["imagePullSecrets"].take();
         ensure!(secrets == json!([{"name": "new"}]), "{secrets}");

@@ -150,7 +150,7 @@ impl<'a> Faults<'a> {
     }
 
     fn finished_job(&mut self) -> Option<Incident> {
-        let job = self.workload(|workload| workload.is_task())?.name;
+        let job = self.workload(Workload::is_task)?.name;
         Some(self.anytime(Fault::FinishJob(job)))
     }
 

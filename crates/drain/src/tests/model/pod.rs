@@ -34,7 +34,6 @@ pub(crate) enum Obstacle {
     Crash,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ModelPod {
     pub(crate) name: String,
     pub(crate) uid: String,

@@ -77,8 +77,9 @@ impl Referee {
         model: &Model,
     ) -> anyhow::Result<()> {
         let workload = &pod.workload;
+        let was_spread = workload.nodes.iter().any(|node| *node != workload.nodes[0]);
         if model.app(workload.name).replicas < 2
-            || workload.nodes.len() < 2
+            || !was_spread
             || workload.is_pinned
             || self.attempt.has_lost_capacity
         {

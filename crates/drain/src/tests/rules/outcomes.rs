@@ -217,7 +217,10 @@ impl Referee {
 
     /// Checks a run that exits with code 0.
     pub(super) fn check_workloads_have_recovered(&self, model: &Model) -> anyhow::Result<()> {
-        for name in self.outcomes.debts.keys() {
+        for (name, debt) in &self.outcomes.debts {
+            if is_repaid(debt, model.app(name), model) {
+                continue;
+            }
             let workload = &model.app(name).workload;
             let needs_cordoned_node = self.flags.exec.is_none()
                 && !model.nodes.iter().any(|node| model.fits(workload, node));

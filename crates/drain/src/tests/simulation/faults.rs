@@ -58,7 +58,6 @@ impl Simulation {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "it has one short arm for each fault")]
     fn inject(&mut self, fault: Fault) {
         let model = &mut self.model;
         let now = model.now;

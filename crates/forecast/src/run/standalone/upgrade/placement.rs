@@ -132,14 +132,17 @@ impl UpgradeView<'_, '_> {
         Ok(())
     }
 
-    /// Returns whether a workload has several pods, and all run on this node after the trial.
+    /// Returns whether a workload has several pods, and none runs on another node after the trial.
     fn has_only_node(&self, workload: usize, node: NodeIndex, trial: &PlacementTrial) -> bool {
         let inventory = self.run.inventory;
         let mut replicas = inventory.members(workload).iter().filter(|pod| {
             self.run.replica(**pod).stage != Stage::Absent && !inventory.is_detached(**pod)
         });
         inventory.desired_pods(workload) > 1
-            && replicas.all(|pod| self.destination(*pod, trial) == Some(node))
+            && replicas.all(|pod| {
+                self.destination(*pod, trial)
+                    .is_none_or(|other| other == node)
+            })
     }
 
     /// Returns the node on which the pod or its replacement runs after the trial.
