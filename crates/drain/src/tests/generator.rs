@@ -9,7 +9,7 @@ mod flags;
 
 use belay_testing::chance::SeededRng;
 
-use super::scenario::{FOREVER, Fault, Maintenance, Pulls, Scenario};
+use super::scenario::{FOREVER, Fault, Maintenance, Pulls, Scenario, Seconds};
 use super::simulation::Report;
 use super::workload::{Kind, Strategy};
 
@@ -28,7 +28,7 @@ pub(super) fn generate(seed: u64) -> Scenario {
     scenario.is_compared_with_forecast =
         scenario.incidents.is_empty() && !scenario.flags.deletes_nodes();
 
-    let stops = faults(&scenario).filter(|fault| !passes(fault)).count();
+    let stops = scenario.incidents.len();
     // Each fault can end one attempt, and the next can be refused before the cluster has recovered.
     let reruns = if can_succeed(&scenario) {
         2 * stops
@@ -45,8 +45,12 @@ pub(super) fn needless_stop(scenario: &Scenario, report: &Report) -> Option<usiz
         return None;
     }
 
-    // A finding that would pass during a run can refuse the next attempt, but a stop alone must not.
     let exit_codes = &report.exit_codes;
+    if has_only_passing_trouble(scenario) {
+        return (exit_codes[0] != 0).then_some(0);
+    }
+
+    // A finding that would pass during a run can refuse the next attempt, but a stop alone must not.
     // The forecast knows no successor of a deleted node, and takes the taint of an unreachable one as lasting.
     let needs_tainted_node = scenario.flags.exec == Some(Maintenance::SLOW_REBOOT)
         && cluster::workers(&scenario.nodes).len() == 2;
@@ -77,7 +81,7 @@ fn can_succeed(scenario: &Scenario) -> bool {
 
     match scenario.flags.exec {
         // Without a record, `--accept` for a Job that has completed meanwhile looks like a mistyped name.
-        None if scenario.flags.accepts("backup") => faults(scenario).all(passes),
+        None if scenario.flags.accepts("backup") => has_only_passing_trouble(scenario),
         Some(Maintenance::DeleteNode {
             successor_after: FOREVER,
         }) => false,
@@ -87,58 +91,62 @@ fn can_succeed(scenario: &Scenario) -> bool {
         Some(Maintenance::DeleteNode { .. })
             if !scenario.flags.nodes.is_empty() || scenario.nodes.len() == 1 =>
         {
-            faults(scenario).all(passes)
+            has_only_passing_trouble(scenario)
         }
         _ => !faults(scenario).any(is_lasting),
     }
 }
 
-fn is_lasting(fault: &Fault) -> bool {
-    match fault {
+/// Returns how long the fault can delay a run, or `None` if it may end one.
+fn duration(fault: &Fault) -> Option<Seconds> {
+    Some(match fault {
         Fault::BlockStarts { seconds, .. }
         | Fault::FailProbes { seconds, .. }
         | Fault::CrashContainers { seconds, .. }
         | Fault::RejectPods { seconds, .. }
         | Fault::CloseBudget { seconds, .. }
+        | Fault::AddFinalizer { seconds, .. }
+        | Fault::StartOtherRun { seconds, .. }
         | Fault::FailNode { seconds, .. }
         | Fault::PowerOff { seconds, .. }
         | Fault::BreakAgents { seconds, .. }
         | Fault::BreakNode { seconds, .. }
         | Fault::BreakUpdate { seconds, .. }
-        | Fault::FailUntil(seconds) => *seconds == FOREVER,
-        Fault::RollOut { is_broken, .. } => *is_broken,
-        Fault::SetPulls { pulls, .. } => {
-            matches!(
-                pulls,
-                Pulls::NotFound | Pulls::RateLimited | Pulls::NeverStart
-            )
+        | Fault::FailUntil(seconds)
+        | Fault::Conflicts(seconds)
+        | Fault::StopApiServer(seconds)
+        | Fault::DropPackets(seconds)
+        | Fault::RejectCredentials(seconds)
+        | Fault::StopWatches(seconds)
+        | Fault::SetPulls {
+            pulls: Pulls::Take(seconds),
+            ..
+        } => *seconds,
+        Fault::Create(workload) if workload.is_task() => workload.runtime,
+        Fault::RollOut {
+            is_broken: true, ..
         }
-        Fault::DeleteNode(_) | Fault::PatchNode { .. } => true,
-        _ => false,
-    }
+        | Fault::SetPulls {
+            pulls: Pulls::NotFound | Pulls::RateLimited | Pulls::NeverStart,
+            ..
+        }
+        | Fault::DeleteNode(_)
+        | Fault::PatchNode { .. } => FOREVER,
+        Fault::Crash | Fault::Interrupt | Fault::Abort | Fault::FailCommand(_) => return None,
+        _ => 0,
+    })
+}
+
+fn is_lasting(fault: &Fault) -> bool {
+    duration(fault) == Some(FOREVER)
 }
 
 fn is_stop(fault: &Fault) -> bool {
-    matches!(
-        fault,
-        Fault::Crash | Fault::Interrupt | Fault::Abort | Fault::FailCommand(_)
-    )
+    duration(fault).is_none()
 }
 
-/// Returns whether a run must outlast the fault.
-fn passes(fault: &Fault) -> bool {
-    match fault {
-        Fault::BreakAgents { .. }
-        | Fault::BreakUpdate { .. }
-        | Fault::SetPulls { .. }
-        | Fault::FailUntil(_) => !is_lasting(fault),
-        Fault::DeletePrePulls
-        | Fault::FinishJob(_)
-        | Fault::FailRequests(_)
-        | Fault::LoseResponses(_)
-        | Fault::Conflicts(_)
-        | Fault::StopApiServer(_)
-        | Fault::StopWatches(_) => true,
-        _ => false,
-    }
+/// Returns whether all faults end well before `--timeout`, even if they follow each other.
+fn has_only_passing_trouble(scenario: &Scenario) -> bool {
+    let total: Option<Seconds> = faults(scenario).map(duration).sum();
+    total.is_some_and(|seconds| seconds <= scenario.flags.timeout / 2)
 }

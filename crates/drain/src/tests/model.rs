@@ -8,11 +8,11 @@ mod controllers;
 mod forecast;
 mod kubelet;
 mod node;
+mod other_run;
 mod pod;
 mod pulls;
 mod scheduler;
 mod watches;
-
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -25,6 +25,7 @@ use serde_json::Value;
 pub(super) use self::api::error;
 pub(super) use self::app::App;
 pub(super) use self::node::ModelNode;
+use self::other_run::OtherRun;
 pub(super) use self::pod::{ModelPod, Obstacle};
 use self::pulls::Images;
 pub(super) use self::watches::VOLUME_DETACHMENT;
@@ -76,6 +77,7 @@ pub(super) struct Model {
     pub(super) apps: Vec<App>,
     pub(super) attachments: Vec<Attachment>,
     pub(super) images: Images,
+    pub(super) other_run: OtherRun,
     /// When each future node joins.
     pub(super) joining: BTreeMap<String, Seconds>,
     /// The watch events that have not been sent yet.
@@ -99,6 +101,7 @@ impl Model {
             apps: Vec::new(),
             attachments: Vec::new(),
             images: Images::default(),
+            other_run: OtherRun::default(),
             joining: BTreeMap::new(),
             events: Vec::new(),
             trace: Trace::default(),
@@ -136,6 +139,7 @@ impl Model {
 
     pub(super) fn tick(&mut self) {
         self.now += 1;
+        self.run_other_run();
         self.run_node_controller();
         self.run_workload_controllers();
         self.run_scheduler();

@@ -6,6 +6,7 @@ mod endings;
 mod harm;
 mod jobs;
 mod load_balancers;
+mod other_actors;
 mod outcomes;
 mod pre_pulls;
 mod returns;
@@ -106,6 +107,10 @@ struct Attempt {
     until_failed_at: Seconds,
     /// The nodes that are finished or skipped.
     passed: BTreeSet<String>,
+    /// The nodes that another client had cordoned when their turn came.
+    kept_cordons: BTreeSet<String>,
+    /// It has ended without a summary.
+    has_crashed: bool,
     /// When it has detached each pod, by UID.
     detached: BTreeMap<String, Seconds>,
     /// A node has failed or was deleted, or can be cordoned for a Job.
@@ -127,7 +132,7 @@ pub(super) struct Referee {
     inherited: BTreeSet<String>,
     /// The number of Ready control plane nodes at that time.
     control_plane_size: usize,
-    /// When a request last failed, or the attempt started.
+    /// When a request or the watches last failed, or the attempt started.
     disturbed_at: Seconds,
     /// The UIDs of the tasks whose exit the watch has delivered.
     exited_pods: BTreeSet<String>,
@@ -152,7 +157,7 @@ fn is_known_to_serve(pod: &ModelPod, now: Seconds) -> bool {
 impl Referee {
     /// `skipped` has the nodes that `--skip-blocked` omits from the start.
     pub(super) fn start_attempt(&mut self, flags: &Flags, skipped: &[String], model: &Model) {
-        if flags.restart || self.selected.is_empty() || self.is_series_complete(model) {
+        if flags.restart || self.selected.is_empty() || self.has_hidden_completion(model) {
             let names = model.nodes.iter().map(|node| node.name.clone());
             self.selected = names
                 .filter(|name| flags.nodes.is_empty() || flags.nodes.contains(&name.as_str()))
@@ -186,8 +191,9 @@ impl Referee {
         }
     }
 
-    /// A run that gets through all nodes removes its records, so the same command then starts another maintenance.
-    fn is_series_complete(&self, model: &Model) -> bool {
+    /// Returns whether a crash has hidden the success of a run that had removed its records. The same command then
+    /// starts another maintenance.
+    fn has_hidden_completion(&self, model: &Model) -> bool {
         let has_records = model
             .nodes
             .iter()
@@ -196,7 +202,7 @@ impl Referee {
             .selected
             .iter()
             .filter(|name| model.node(name).is_some());
-        !has_records && existing.all(|name| self.has_passed(name))
+        self.attempt.has_crashed && !has_records && existing.all(|name| self.has_passed(name))
     }
 
     fn has_passed(&self, node: &str) -> bool {
@@ -216,8 +222,8 @@ impl Referee {
         model.now - due_at.max(self.disturbed_at) > REACTION
     }
 
-    pub(super) fn note_failed_request(&mut self, model: &Model) {
-        self.disturbed_at = model.now;
+    pub(super) fn note_disturbance(&mut self, time: Seconds) {
+        self.disturbed_at = self.disturbed_at.max(time);
     }
 
     pub(super) fn note_until(&mut self, node: &str, has_failed: bool, now: Seconds) {
@@ -286,7 +292,13 @@ impl Referee {
         }
     }
 
-    fn check_patch(&self, node: &ModelNode, patch: &Value, model: &Model) -> anyhow::Result<()> {
+    fn check_patch(
+        &mut self,
+        node: &ModelNode,
+        patch: &Value,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        self.check_foreign_cordon_remains(node, patch, model)?;
         let is_cordon = patch["spec"]["unschedulable"] == true && !node.is_cordoned;
         if is_cordon && !self.updates.contains_key(&node.name) {
             self.check_updates_are_healthy(&format!("{} starts", node.name), model)?;
@@ -319,6 +331,7 @@ impl Referee {
             let action = format!("the pinned pod {} leaves", pod.name);
             self.check_updates_are_healthy(&action, model)?;
             self.check_traffic_has_left(&pod.node, &action, model)?;
+            self.check_command_can_follow(pod, model)?;
         }
         self.check_overlap_keeps_spread(pod, model)?;
         self.check_images_are_awaited(pod, model)?;
@@ -331,6 +344,7 @@ impl Referee {
         self.check_traffic_has_left(name, &action, model)?;
         self.check_bad_update_is_contained(name, model)?;
         self.check_command_is_due(name, model)?;
+        other_actors::check_overlap(name, model)?;
         if let Some(node) = model.node(name) {
             self.check_control_plane_is_complete(node, model)?;
             self.check_node_is_drained(node, model)?;

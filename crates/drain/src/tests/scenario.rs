@@ -194,6 +194,18 @@ pub(super) enum Fault {
         workload: Name,
         seconds: Seconds,
     },
+    /// The workload's deleted pods remain for this time.
+    AddFinalizer {
+        workload: Name,
+        seconds: Seconds,
+    },
+    /// Another `belay drain` maintains the node for this time, as soon as it may.
+    StartOtherRun {
+        node: Name,
+        seconds: Seconds,
+    },
+    /// A node joins, and is Ready after a few seconds.
+    AddNode(Name),
     /// The kubelet reports that its node is not Ready.
     FailNode {
         node: Name,
@@ -251,6 +263,10 @@ pub(super) enum Fault {
     /// Each patch of a Node has a conflict.
     Conflicts(Seconds),
     StopApiServer(Seconds),
+    /// Each request times out. The watches report no error, and deliver nothing until some time afterward.
+    DropPackets(Seconds),
+    /// Each request gets the status 401.
+    RejectCredentials(Seconds),
     /// The watches fail, and other requests succeed.
     StopWatches(Seconds),
     /// The events of the next seconds arrive after this time, and nothing shows that.

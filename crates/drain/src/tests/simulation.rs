@@ -208,6 +208,9 @@ impl Simulation {
             self.model.tick();
             self.finish_commands();
             self.inject_faults();
+            if self.is_running && self.network.is_disturbed(self.model.now) {
+                self.referee.note_disturbance(self.model.now);
+            }
             self.referee.check_second(&self.model)?;
         }
         ensure!(self.model.now < TIME_LIMIT, "the run does not end");

@@ -27,7 +27,7 @@ const NODE_EVENTS: [&str; 11] = [
 const LATE_WORKLOADS: [Name; 3] = ["alpha", "beta", "gamma"];
 
 /// Each function draws one kind of fault. It returns `None` if the cluster has nothing that the fault could affect.
-const KINDS: [fn(&mut Faults<'_>) -> Option<Incident>; 18] = [
+const KINDS: [fn(&mut Faults<'_>) -> Option<Incident>; 21] = [
     |faults| faults.start_failure(),
     |faults| faults.probe_failure(),
     |faults| faults.crashing_containers(),
@@ -36,13 +36,16 @@ const KINDS: [fn(&mut Faults<'_>) -> Option<Incident>; 18] = [
     |faults| faults.rollout(),
     |faults| faults.scaling(),
     |faults| faults.closed_budget(),
+    |faults| faults.finalizer(),
     |faults| faults.pull_problem(),
     |faults| faults.late_workload(),
     |faults| Some(faults.node_failure()),
     |faults| Some(faults.broken_node()),
     |faults| Some(faults.bad_update()),
     |faults| Some(faults.foreign_cordon()),
+    |faults| Some(faults.other_run()),
     |faults| Some(faults.command_failure()),
+    |faults| Some(faults.lost_connection()),
     |faults| Some(faults.request_failure()),
     |faults| Some(faults.stop()),
     |faults| Some(faults.stop()),
@@ -185,6 +188,12 @@ impl<'a> Faults<'a> {
         Some(self.anytime(Fault::CloseBudget { workload, seconds }))
     }
 
+    fn finalizer(&mut self) -> Option<Incident> {
+        let workload = self.service()?.name;
+        let seconds = self.duration();
+        Some(self.anytime(Fault::AddFinalizer { workload, seconds }))
+    }
+
     fn pull_problem(&mut self) -> Option<Incident> {
         let rejections = [
             Pulls::PodFails,
@@ -294,6 +303,27 @@ impl<'a> Faults<'a> {
             .delayed(delay)
     }
 
+    fn other_run(&mut self) -> Incident {
+        let node = self.rng.choose(&self.scenario.nodes);
+        let seconds = self.rng.choose(&[20, 70, 150]);
+        let fault = Fault::StartOtherRun { node, seconds };
+        match self.rng.below(3) {
+            0 => fault.at("forecast for"),
+            _ => self.anytime(fault),
+        }
+    }
+
+    fn lost_connection(&mut self) -> Incident {
+        let seconds = self.rng.choose(&[10, 20, 70, 130, 180]);
+        let fault = match self.rng.below(4) {
+            0 => Fault::StopApiServer(seconds),
+            1 => Fault::StopWatches(seconds),
+            2 => Fault::DropPackets(seconds),
+            _ => Fault::RejectCredentials(seconds),
+        };
+        self.anytime(fault)
+    }
+
     fn command_failure(&mut self) -> Incident {
         let fault = if self.scenario.flags.until {
             Fault::FailUntil(self.duration())
@@ -304,11 +334,9 @@ impl<'a> Faults<'a> {
     }
 
     fn request_failure(&mut self) -> Incident {
-        let fault = match self.rng.below(6) {
+        let fault = match self.rng.below(4) {
             0 => Fault::FailRequests(1 + self.rng.below(5)),
-            1 => Fault::StopApiServer(5 + self.up_to(15)),
-            2 => Fault::Conflicts(5),
-            3 => Fault::StopWatches(5 + self.up_to(15)),
+            1 => Fault::Conflicts(5),
             _ => Fault::LoseResponses(1 + self.rng.below(3)),
         };
         self.anytime(fault)

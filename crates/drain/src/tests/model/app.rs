@@ -43,6 +43,8 @@ pub(crate) struct App {
     pub(crate) starts_blocked_until: Seconds,
     pub(crate) probes_fail_until: Seconds,
     pub(crate) budget_closed_until: Seconds,
+    /// A finalizer keeps its deleted pods until this time.
+    pub(crate) finalizes_at: Seconds,
     /// The counts that `objects` show.
     pub(super) counts: Option<Counts>,
     /// The JSON of the objects of each kind.
@@ -127,6 +129,7 @@ impl App {
             starts_blocked_until: 0,
             probes_fail_until: 0,
             budget_closed_until: 0,
+            finalizes_at: 0,
             counts: None,
             objects: BTreeMap::new(),
             created_at: now,

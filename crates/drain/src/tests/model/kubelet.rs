@@ -91,7 +91,11 @@ impl Model {
                 continue;
             }
             if let Some(deleted_at) = pod.deleted_at {
-                if now >= deleted_at + pod.workload.shutdown {
+                let app = self
+                    .apps
+                    .iter()
+                    .find(|app| app.workload.name == pod.workload.name);
+                if now >= (deleted_at + pod.workload.shutdown).max(app.unwrap().finalizes_at) {
                     stopped.push(pod.uid.clone());
                 }
                 continue;

@@ -32,6 +32,8 @@ pub(crate) struct ModelNode {
     /// When another client last patched the Node.
     pub(crate) foreign_patch_at: Option<Seconds>,
     pub(crate) was_uncordoned_by_client: bool,
+    /// Since when the node has another client's cordon.
+    pub(crate) cordoned_by_client_at: Option<Seconds>,
     /// The defect whose condition the kubelet has reported.
     pub(crate) reported_defect: Option<Defect>,
     /// The boot ID that the kubelet has reported.
@@ -64,6 +66,7 @@ impl ModelNode {
             excluded_at: None,
             foreign_patch_at: None,
             was_uncordoned_by_client: false,
+            cordoned_by_client_at: None,
             reported_defect: None,
             boot: 0,
             renewed_at: now,
@@ -110,6 +113,9 @@ impl ModelNode {
     pub(crate) fn patch(&mut self, patch: &Value, now: Seconds) {
         json_patch::merge(&mut self.document, patch);
         self.is_cordoned = self.document["spec"]["unschedulable"] == true;
+        if !self.is_cordoned {
+            self.cordoned_by_client_at = None;
+        }
         self.excluded_at = self
             .exclusion()
             .is_some()

@@ -138,6 +138,11 @@ impl ModelPod {
         self.is_ready && self.is_active()
     }
 
+    /// Returns when the pod's grace period ends, if it is terminating.
+    pub(crate) fn deadline(&self) -> Option<Seconds> {
+        Some(self.deleted_at? + app::grace_period(&self.workload))
+    }
+
     /// Returns whether the pod has been ready for `minReadySeconds`.
     pub(crate) fn is_available(&self, now: Seconds) -> bool {
         self.is_serving() && now - self.readiness_changed_at >= self.workload.min_ready_seconds

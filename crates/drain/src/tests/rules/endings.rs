@@ -26,6 +26,7 @@ impl Referee {
             }
         }
 
+        self.attempt.has_crashed = true;
         for name in &self.attempt.in_maintenance {
             let update = &self.updates[name];
             let is_recent = update

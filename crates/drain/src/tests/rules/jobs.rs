@@ -79,6 +79,7 @@ impl Referee {
                 .all(|node| node.foreign_patch_at.is_none() && node.kubelet.defect(since).is_none())
             && pods.all(|pod| pod.is_serving() && pod.readiness_changed_at < since)
             && model.apps.iter().all(|app| app.budget_closed_until < since)
+            && model.apps.iter().all(|app| app.finalizes_at < since)
             && model.images.pods.is_empty()
     }
 }

@@ -126,8 +126,11 @@ impl Referee {
         for (name, update) in &self.updates {
             let is_awaited =
                 !update.was_uncordoned && !update.is_hidden && self.attempt.signal.is_none();
-            let has_own_cordon =
-                |node: &ModelNode| node.is_cordoned && !node.was_uncordoned_by_client;
+            let has_own_cordon = |node: &ModelNode| {
+                node.is_cordoned
+                    && !node.was_uncordoned_by_client
+                    && node.cordoned_by_client_at.is_none()
+            };
             if is_awaited
                 && model.node(name).is_some_and(has_own_cordon)
                 && let Some(since) = update.back_since

@@ -2,8 +2,8 @@
 
 use anyhow::ensure;
 
-use super::{Referee, track};
-use crate::tests::model::Model;
+use super::{NOTICE, Referee, track};
+use crate::tests::model::{Model, ModelPod};
 use crate::tests::scenario::Seconds;
 
 /// How long an unhealthy node can hold the command of a node whose pinned pod is down.
@@ -18,7 +18,32 @@ impl Referee {
     }
 
     fn awaits_command(&self, name: &str, model: &Model) -> bool {
-        self.flags.exec.is_some() && !self.updates.contains_key(name) && model.node(name).is_some()
+        let has_own_cordon = model
+            .node(name)
+            .is_some_and(|node| node.cordoned_by_client_at.is_none());
+        self.flags.exec.is_some() && !self.updates.contains_key(name) && has_own_cordon
+    }
+
+    /// Checks the eviction of a pinned pod.
+    pub(super) fn check_command_can_follow(
+        &self,
+        pinned: &ModelPod,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        let name = &pinned.name;
+        ensure!(
+            !self.attempt.kept_cordons.contains(&pinned.node),
+            "stranded pod: {name} leaves a node that remains cordoned"
+        );
+
+        let is_stuck = |pod: &ModelPod| {
+            !pod.workload.is_agent() && pod.deadline().is_some_and(|at| model.now - at > NOTICE)
+        };
+        ensure!(
+            self.flags.skip_wait_seconds.is_some() || !model.pods_on(&pinned.node).any(is_stuck),
+            "stranded pod: {name} leaves, although a neighbor does not terminate"
+        );
+        Ok(())
     }
 
     pub(super) fn check_stranded_pods_return(&self, model: &Model) -> anyhow::Result<()> {

@@ -91,7 +91,14 @@ impl Simulation {
             Fault::CloseBudget { workload, seconds } => {
                 model.app_mut(workload).budget_closed_until = now + seconds;
             }
+            Fault::AddFinalizer { workload, seconds } => {
+                model.app_mut(workload).finalizes_at = now + seconds;
+            }
+            Fault::StartOtherRun { node, seconds } => model.other_run.enqueue(node, seconds),
 
+            Fault::AddNode(node) => {
+                model.joining.insert(node.to_owned(), now);
+            }
             Fault::FailNode { node, seconds } => {
                 model.update_node(node, |node| node.kubelet.fails_until = now + seconds);
             }
@@ -114,6 +121,9 @@ impl Simulation {
                     node.patch(&patch, now);
                     node.was_uncordoned_by_client |= was_cordoned && !node.is_cordoned;
                     node.foreign_patch_at = Some(now);
+                    if !was_cordoned && node.is_cordoned {
+                        node.cordoned_by_client_at = Some(now);
+                    }
                 });
             }
 
@@ -147,6 +157,14 @@ impl Simulation {
             _ if !self.is_running => {}
             Fault::StopApiServer(seconds) => {
                 self.network.down_until = now + seconds;
+                self.network.stop_watches(now, seconds);
+            }
+            Fault::DropPackets(seconds) => {
+                self.network.flush(model);
+                self.network.drop_packets(now + seconds);
+            }
+            Fault::RejectCredentials(seconds) => {
+                self.network.unauthorized_until = now + seconds;
                 self.network.stop_watches(now, seconds);
             }
             Fault::StopWatches(seconds) => self.network.stop_watches(now, seconds),

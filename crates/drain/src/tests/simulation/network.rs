@@ -9,6 +9,12 @@ use crate::protocol::{
 use crate::tests::model::{Model, error};
 use crate::tests::scenario::Seconds;
 
+/// How long the client waits for a response.
+const REQUEST_TIMEOUT: Seconds = 10;
+
+/// How long a watch waits for an event before it connects again.
+const WATCH_TIMEOUT: Seconds = 20;
+
 struct InFlight<T> {
     arrives_at: Seconds,
     message: T,
@@ -24,6 +30,9 @@ pub(super) struct Network {
     pub(super) conflicts_until: Seconds,
     /// Until this time, the API server is down.
     pub(super) down_until: Seconds,
+    pub(super) unauthorized_until: Seconds,
+    /// Until this time, no packet arrives.
+    silent_until: Seconds,
     /// When the watches start again, if they have failed.
     watches_return_at: Option<Seconds>,
     pub(super) watches_delayed_until: Seconds,
@@ -58,8 +67,8 @@ impl Network {
 
     /// Starts the watches.
     pub(super) fn connect(&mut self, model: &mut Model) {
-        self.down_until = 0;
         self.watches_return_at = None;
+        self.watches_delayed_until = 0;
         model.events.clear();
         for observation in model.list() {
             self.deliver(observation, model.now);
@@ -72,9 +81,23 @@ impl Network {
         self.deliver(Observation::WatchProblem(Some(problem)), now);
     }
 
+    /// Returns whether the machine cannot know the state of the pods.
+    pub(super) fn is_disturbed(&self, now: Seconds) -> bool {
+        self.watches_return_at.is_some() || now < self.watches_delayed_until
+    }
+
+    pub(super) fn drop_packets(&mut self, until: Seconds) {
+        self.silent_until = self.silent_until.max(until);
+        self.watches_delayed_until = self.silent_until + WATCH_TIMEOUT;
+    }
+
+    /// The next attempt starts only when the API server responds.
     pub(super) fn disconnect(&mut self) {
         self.requests.clear();
         self.observations.clear();
+        self.down_until = 0;
+        self.unauthorized_until = 0;
+        self.silent_until = 0;
     }
 
     pub(super) fn send(&mut self, id: RequestId, request: Request, model: &mut Model) {
@@ -136,6 +159,12 @@ impl Network {
 
     /// Returns the error of a request that has no effect.
     fn rejection(&mut self, request: &Request, now: Seconds) -> Option<RequestError> {
+        if now < self.silent_until {
+            return Some(error(ErrorKind::Unavailable, "the request timed out"));
+        }
+        if now < self.unauthorized_until {
+            return Some(error(ErrorKind::Unauthorized, "Unauthorized"));
+        }
         if now < self.down_until || self.failing_requests > 0 {
             self.failing_requests = self.failing_requests.saturating_sub(1);
             return Some(error(ErrorKind::Unavailable, "connection refused"));
@@ -151,7 +180,7 @@ impl Simulation {
         for (id, request) in take_arrived(&mut self.network.requests, self.model.now) {
             let result = match self.network.rejection(&request, self.model.now) {
                 Some(error) => {
-                    self.referee.note_failed_request(&self.model);
+                    self.referee.note_disturbance(self.model.now);
                     Err(error)
                 }
                 None => {
@@ -164,7 +193,11 @@ impl Simulation {
                 }
             };
 
-            let arrives_at = self.network.arrival(&mut self.model);
+            let mut arrives_at = self.network.arrival(&mut self.model);
+            if self.model.now < self.network.silent_until {
+                arrives_at += REQUEST_TIMEOUT;
+                self.referee.note_disturbance(arrives_at);
+            }
             self.network
                 .deliver(Observation::Response(id, result), arrives_at);
         }
@@ -182,7 +215,7 @@ impl Simulation {
         }
 
         self.network.lost_responses -= 1;
-        self.referee.note_failed_request(&self.model);
+        self.referee.note_disturbance(self.model.now);
         self.model.log("the response to a write is lost");
         Err(error(ErrorKind::Unavailable, "the request timed out"))
     }
