@@ -95,17 +95,27 @@ impl ConnectArgs {
         Ok(client.clone())
     }
 
-    /// Like [`Self::connect`]. Also returns the context that the user selected, or else the API server's host.
+    /// Like [`Self::connect`]. Also returns the cluster's [name](Self::describe).
     pub(super) async fn connect_and_describe(&self) -> anyhow::Result<(Client, String)> {
+        Ok((self.connect().await?, self.describe().await?))
+    }
+
+    /// Like [`Self::connect_and_describe`], for a command that can outlast its connections and its login.
+    pub(super) async fn connect_for_long_run(&self) -> anyhow::Result<(Client, String)> {
+        let client = client::for_long_run(self.config().await?, &ProxyEnvironment::from_process())?;
+        Ok((client, self.describe().await?))
+    }
+
+    /// Returns the context that the user selected, or else the API server's host.
+    async fn describe(&self) -> anyhow::Result<String> {
         let config = self.config().await?;
-        let name = match &self.context {
+        Ok(match &self.context {
             Some(context) => format!("context {context}"),
             None => format!(
                 "the cluster at {}",
                 config.kube.cluster_url.host().unwrap_or_default()
             ),
-        };
-        Ok((self.connect().await?, name))
+        })
     }
 
     /// Returns the flags that select the same cluster for kubectl, each quoted for a shell and preceded by a space.

@@ -11,6 +11,7 @@ mod oidc;
 #[cfg(any(test, feature = "testing"))]
 pub mod parsers;
 mod proxy;
+mod relogin;
 mod retry;
 mod transport;
 
@@ -99,17 +100,38 @@ pub async fn connect_unpooled() -> Result<Client, ClientError> {
 
 /// Creates a client for a CLI command, which retries reads and accepts compressed responses.
 pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Client, ClientError> {
+    let transport = api_transport(&with_compression(config), proxies, Connections::default())?;
+    Ok(cli_client(transport, config))
+}
+
+/// Like [`for_cli`], but the client also detects silent connections, and uses a new login from the kubeconfig.
+pub fn for_long_run(
+    config: &ClientConfig,
+    proxies: &ProxyEnvironment,
+) -> Result<Client, ClientError> {
+    let mut connections = Connections::default();
+    detect_silent_peers(&mut connections.tcp);
+
+    let proxies = proxies.clone();
+    let connect = move |config: &ClientConfig| api_transport(config, &proxies, connections.clone());
+    let transport = relogin::transport(with_compression(config), connect)?;
+    Ok(cli_client(transport, config))
+}
+
+fn with_compression(config: &ClientConfig) -> ClientConfig {
     let mut config = config.clone();
     if !config.kube.disable_compression {
         let gzip = HeaderValue::from_static("gzip");
         config.kube.headers.push((ACCEPT_ENCODING, gzip));
     }
+    config
+}
 
-    let transport = api_transport(&config, proxies, Connections::default())?;
+fn cli_client(transport: Transport, config: &ClientConfig) -> Client {
     let service = Retry::new(RetriedReads::default(), transport)
         .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES))
         .and_then(error_page::to_status);
-    Ok(Client::new(service, &config.kube.default_namespace))
+    Client::new(service, &config.kube.default_namespace)
 }
 
 /// Creates a client that detects silent connections. It does not retry, because every caller has its own policy and

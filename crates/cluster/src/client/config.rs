@@ -27,6 +27,8 @@ pub struct ClientConfig {
 #[derive(Clone, Debug)]
 pub(super) struct UserEntry {
     pub(super) name: String,
+    /// The context that has selected the user.
+    context: String,
     /// The kubeconfig files, in order of precedence.
     pub(super) files: Vec<PathBuf>,
 }
@@ -56,13 +58,57 @@ impl ClientConfig {
         };
 
         let selected = select_context(&kubeconfig, files, context)?;
-        Self::from_context(kubeconfig, selected, files)
+        let name = context.or(kubeconfig.current_context.as_deref());
+        let name = name.unwrap_or_default().to_owned();
+        Self::from_context(kubeconfig, name, selected, files)
             .await
             .map_err(|error| files.error(error.to_string()))
     }
 
+    /// Returns this configuration with the credentials that its context has now, unless that has none, or another
+    /// server.
+    pub(super) async fn with_current_login(&self) -> Option<Self> {
+        let user = self.user.as_ref()?;
+        // A pipe can be read only once.
+        let paths = user.files.iter().filter(|path| path.is_file());
+        let files = Files::Listed(paths.cloned().collect());
+        let current = Self::from_files(&files, Some(&user.context), || None)
+            .await
+            .inspect_err(|error| tracing::debug!(%error, "cannot read the kubeconfig again"))
+            .ok()
+            .filter(|current| current.has_credentials() && current.has_server_of(self))?;
+
+        // The flags can have set the impersonation.
+        let mut renewed = self.clone();
+        let before = std::mem::replace(&mut renewed.kube.auth_info, current.kube.auth_info);
+        if before.impersonate.is_some() {
+            renewed.kube.auth_info.impersonate = before.impersonate;
+            renewed.kube.auth_info.impersonate_groups = before.impersonate_groups;
+        }
+        renewed.user = current.user;
+        Some(renewed)
+    }
+
+    /// After a logout, requests would be anonymous. Those get HTTP 403, which does not show that a login is needed.
+    fn has_credentials(&self) -> bool {
+        let user = &self.kube.auth_info;
+        let has_token = user.token.is_some() || user.token_file.is_some();
+        let has_key = user.client_key.is_some() || user.client_key_data.is_some();
+        let has_program = user.exec.is_some() || user.auth_provider.is_some();
+        has_token || has_key || has_program || user.password.is_some()
+    }
+
+    /// Several clusters can have the same private address.
+    fn has_server_of(&self, other: &Self) -> bool {
+        self.kube.cluster_url == other.kube.cluster_url
+            && self.kube.root_cert == other.kube.root_cert
+            && self.kube.tls_server_name == other.kube.tls_server_name
+            && self.proxy_url == other.proxy_url
+    }
+
     async fn from_context(
         kubeconfig: Kubeconfig,
+        context_name: String,
         context: Context,
         files: &Files,
     ) -> Result<Self, KubeconfigError> {
@@ -105,6 +151,7 @@ impl ClientConfig {
             proxy_url: cluster.proxy_url,
             user: Some(UserEntry {
                 name,
+                context: context_name,
                 files: files.paths().to_vec(),
             }),
         })
