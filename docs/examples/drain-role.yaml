@@ -20,6 +20,10 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get]
+  # Optional: lets --accept specify an idle CronJob without its kind.
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [list]
   # The forecast needs the remaining rules, which are those of snapshot-role.yaml.
   - apiGroups: [""]
     resources: [nodes, pods, namespaces, services, events, limitranges, resourcequotas, replicationcontrollers,

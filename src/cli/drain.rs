@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use belay_drain::{Format, Mode, Options, Proposal, Reporter, Signals, Stop};
+use belay_drain::{Format, Mode, Options, Proposal, Reporter, Signals, Stop, Stopped};
 use belay_report::page::{HumanReadable as _, Page};
 
 pub(super) use self::args::DrainArgs;
@@ -55,7 +55,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
     let reporter = Reporter::new(format, move || output.page());
 
     let baseline = args.baseline.as_deref().map(baseline::load).transpose()?;
-    let (client, cluster_name) = args.connect.connect_and_describe().await?;
+    let (client, cluster_name) = args.connect.connect_for_long_run().await?;
     let options = Options {
         cluster_name,
         request_timeout: args.connect.request_timeout,
@@ -70,27 +70,34 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         restart: args.restart,
     };
 
-    let proposal = Box::pin(Proposal::new(&client, &options, mode, &reporter)).await?;
-    proposal.show(&reporter);
-    if let Some(refusal) = proposal.refusal(mode, &reporter) {
-        write_err(refusal);
-        return Ok(HAS_FINDING.into());
-    }
-    if mode == Mode::DryRun {
-        write_err("This is a dry run, so nothing was changed.");
-        return Ok(ExitCode::SUCCESS);
-    }
+    let proposal = loop {
+        let proposal = Box::pin(Proposal::new(&client, &options, mode)).await?;
+        proposal.show(&reporter);
+        if let Some(refusal) = proposal.refusal(mode, &reporter) {
+            write_err(refusal);
+            return Ok(HAS_FINDING.into());
+        }
+        if mode == Mode::DryRun {
+            write_err("This is a dry run, so nothing was changed.");
+            return Ok(ExitCode::SUCCESS);
+        }
 
-    Box::pin(proposal.check(&client, &reporter)).await?;
-    if mode == Mode::Prompt {
+        Box::pin(proposal.check(&client, &reporter)).await?;
+        if mode == Mode::Unattended {
+            break proposal;
+        }
+
         let is_proposal_shown = format != Format::Json && stdout().is_terminal();
         confirm(&proposal, is_proposal_shown)?;
-    }
+        if proposal.is_current(&client, &reporter).await? {
+            break proposal;
+        }
+    };
 
     let signals = on_signal().context("cannot handle signals")?;
     match Box::pin(belay_drain::run(&client, &proposal, &reporter, signals)).await {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(stop) => report_stop(&stop),
+        Err(stopped) => report_stop(&stopped),
     }
 }
 
@@ -107,14 +114,14 @@ fn report_format(output: Output) -> Format {
 }
 
 /// Prints why the drain stopped, and returns the exit code. A drain that did not start is an error.
-fn report_stop(stop: &Stop) -> anyhow::Result<ExitCode> {
-    let code = match stop {
+fn report_stop(stopped: &Stopped) -> anyhow::Result<ExitCode> {
+    let code = match &stopped.stop {
         Stop::NotStarted(cause) => bail!("{cause}. Nothing was changed"),
         Stop::Refused(_) => HAS_FINDING,
         Stop::TimedOut(_) | Stop::Failed(_) => STOPPED,
         Stop::Interrupted => INTERRUPTED,
     };
-    write_err(format!("The drain stopped: {stop}."));
+    write_err(stopped.to_string());
     Ok(code.into())
 }
 

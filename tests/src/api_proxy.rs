@@ -1,4 +1,4 @@
-//! An HTTP proxy in front of the API server that counts requests, and can reject writes.
+//! An HTTP proxy in front of the API server that counts requests, and can reject writes or fall silent.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -30,6 +31,7 @@ struct State {
     upstream: kube::Client,
     rejection: Mutex<Option<Value>>,
     requests: AtomicUsize,
+    is_silent: watch::Sender<bool>,
 }
 
 impl ApiProxy {
@@ -59,6 +61,7 @@ impl ApiProxy {
             upstream,
             rejection: Mutex::default(),
             requests: AtomicUsize::new(0),
+            is_silent: watch::Sender::new(false),
         });
         let server = AbortOnDropHandle::new(tokio::spawn(serve(listener, state.clone())));
         Ok(Self {
@@ -78,6 +81,11 @@ impl ApiProxy {
         *self.state.rejection.lock() = status;
     }
 
+    /// Keeps the connections open without reading or writing. They are closed when the silence ends.
+    pub fn set_silent(&self, is_silent: bool) {
+        self.state.is_silent.send_replace(is_silent);
+    }
+
     /// Returns the number of all requests so far, including reads and every write. A watch is one request.
     pub fn requests(&self) -> usize {
         self.state.requests.load(Ordering::Relaxed)
@@ -92,9 +100,17 @@ async fn serve(listener: TcpListener, state: Arc<State>) {
         let state = state.clone();
         connections.spawn(async move {
             let service = service_fn(|request| state.forward(request));
-            let _ = hyper::server::conn::http1::Builder::new()
-                .serve_connection(TokioIo::new(stream), service)
-                .await;
+            let mut connection = std::pin::pin!(
+                hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service)
+            );
+            let mut silence = state.is_silent.subscribe();
+            tokio::select! {
+                biased;
+                _ = silence.wait_for(|is_silent| *is_silent) => {}
+                _ = &mut connection => return,
+            }
+            let _ = silence.wait_for(|is_silent| !is_silent).await;
         });
     }
 }

@@ -43,8 +43,6 @@ pub enum Step {
     HandOver,
     Evict,
     Wait(PodWait),
-    /// Stop the drain, because the eviction would cause harm that was not accepted, and waiting does not help.
-    Stop(EvictionHarm),
 }
 
 /// What a pod waits for.
@@ -120,7 +118,9 @@ fn own_step(pod: &Pod, counts: &WorkloadCounts<'_>) -> Option<Step> {
         (State::Terminating { .. } | State::Overdue, _) => Some(Step::Wait(PodWait::Termination)),
         (State::Finishing, _) => Some(Step::Wait(PodWait::Completion)),
         // Do not request the eviction yet, because the webhook would also allow it if the handover had failed.
-        (State::Held { .. }, _) if is_last => Some(counts.wait_or_stop(EvictionHarm::NoReadyPod)),
+        (State::Held { .. }, _) if is_last => {
+            Some(Step::Wait(PodWait::Recovery(EvictionHarm::NoReadyPod)))
+        }
         (State::Held { .. } | State::Replaced, _) if !is_last => Some(Step::Evict),
         (State::Running, Readiness::Ready) => needs_handover.then_some(Step::HandOver),
         (State::Running, Readiness::Interrupted) => {
@@ -239,7 +239,8 @@ fn awaited_neighbor(pods: &[Pod]) -> Option<usize> {
             State::HandingOver { .. } | State::Held { .. } => Activity::Held(Cause::Handover),
             State::Finishing => Activity::Held(Cause::Busy),
             State::Terminating { .. } => Activity::Terminating,
-            State::Overdue => return false,
+            // Even a pinned pod that does not terminate delays the command.
+            State::Overdue => return true,
         };
         let neighbor = Neighbor {
             activity,
@@ -319,7 +320,7 @@ impl<'a> WorkloadCounts<'a> {
         if is_unavoidable && self.workload.consent >= required {
             Step::Evict
         } else {
-            self.wait_or_stop(harm)
+            Step::Wait(PodWait::Recovery(harm))
         }
     }
 
@@ -340,14 +341,6 @@ impl<'a> WorkloadCounts<'a> {
             Some((EvictionHarm::SecondMember, AcceptedHarm::MissingMember))
         } else {
             None
-        }
-    }
-
-    fn wait_or_stop(&self, harm: EvictionHarm) -> Step {
-        if self.recovery.is_stalled {
-            Step::Stop(harm)
-        } else {
-            Step::Wait(PodWait::Recovery(harm))
         }
     }
 }

@@ -8,14 +8,13 @@ use belay_cluster::apply::{
     belay_patch_params, describe_pod, request_eviction, with_custom_timeout, with_timeout,
 };
 use belay_cluster::client::nodes;
-use belay_cluster::live;
 use belay_cluster::live::commands::read;
 use belay_cluster::paging::read_pages;
-use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use belay_decide::view::ObjectRef;
 use belay_forecast::WorkloadId;
 use belay_objects::PersistentVolumeClaim;
 use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core;
 use kube::api::{ListParams, Patch};
@@ -90,6 +89,19 @@ pub(crate) async fn list_nodes(client: &Client) -> Result<Vec<Node>, RequestErro
     Ok(nodes)
 }
 
+pub(crate) async fn list_cron_jobs(client: &Client) -> Result<Vec<WorkloadId>, RequestError> {
+    #[derive(Deserialize)]
+    struct Named {
+        metadata: belay_objects::Meta,
+    }
+
+    let jobs = list::<CronJob, Named>(client, "").await?;
+    Ok(jobs
+        .iter()
+        .map(|job| WorkloadId::new("CronJob", &job.metadata.namespace, &job.metadata.name))
+        .collect())
+}
+
 pub(crate) async fn get_node(client: &Client, name: &str) -> Result<Option<Node>, RequestError> {
     let request = async {
         let node = nodes(client).get_opt(name).await?;
@@ -143,20 +155,6 @@ pub(crate) async fn volume_name(
     Ok(claim
         .map(|claim| claim.spec.volume_name)
         .filter(|name| !name.is_empty()))
-}
-
-pub(crate) async fn outlook(
-    client: &Client,
-    workload: &WorkloadId,
-    query: &OutlookQuery,
-    now: Timestamp,
-) -> Result<Outlook, RequestError> {
-    let namespace = workload.namespace().unwrap_or_default();
-    let upcoming = live::capacity::UpcomingNodes {
-        launches: live::capacity::list_launches(client, query, now).await?,
-        ..Default::default()
-    };
-    Ok(live::handover::progress(client, namespace, query, &upcoming, now).await?)
 }
 
 /// Returns whether an Event reports that the Job has failed.

@@ -35,6 +35,9 @@ pub(crate) struct Claim {
     /// it recognizes, but the nodes no longer start in alphabetical order.
     command: String,
     renewed_at: Timestamp,
+    /// The node is finished or queued.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    idle: bool,
 }
 
 /// Returns the digest that version 0.4.0 computes.
@@ -97,24 +100,84 @@ pub(crate) fn taken(node: &str) -> String {
 /// The identity under which one run claims its nodes.
 pub(crate) struct Claimant {
     pub(crate) run: String,
-    pub(crate) command: String,
+    command: String,
     /// The claims of crashed runs, which this run can replace.
-    pub(crate) abandoned: Claims,
+    abandoned: Claims,
+    /// The other claims of other runs, each with the time since which all lists have shown it.
+    others: BTreeMap<String, (Claim, Timestamp)>,
+    /// When the latest list arrived.
+    listed_at: Timestamp,
 }
 
 impl Claimant {
+    pub(crate) fn new(run: String, command: String, abandoned: Claims) -> Self {
+        Self {
+            run,
+            command,
+            abandoned,
+            others: BTreeMap::new(),
+            listed_at: Timestamp::default(),
+        }
+    }
+
+    /// Follows the claims of other runs in a list of all nodes.
+    pub(crate) fn observe<'n>(
+        &mut self,
+        nodes: impl Iterator<Item = &'n Node>,
+        sent_at: Timestamp,
+        now: Timestamp,
+    ) {
+        let mut previous = std::mem::take(&mut self.others);
+        // No run can renew its claim while the API server is down.
+        if sent_at.duration_since(self.listed_at) > RENEWAL_INTERVAL * 2 {
+            previous.clear();
+        }
+        self.listed_at = now;
+
+        for node in nodes {
+            let Some(claim) = Claim::read(&node.metadata).filter(|_| self.is_taken(node)) else {
+                continue;
+            };
+            let name = node.name().to_owned();
+            let since = match previous.get(&name) {
+                Some((known, since)) if *known == claim => *since,
+                _ => now,
+            };
+            if sent_at >= since + ABANDONED_AFTER {
+                self.abandoned.insert(name, claim);
+            } else {
+                self.others.insert(name, (claim, since));
+            }
+        }
+    }
+
+    /// Returns the nodes that other runs are draining or maintaining.
+    pub(crate) fn other_nodes(&self) -> impl Iterator<Item = &String> {
+        self.others
+            .iter()
+            .filter(|(_, (claim, _))| !claim.idle)
+            .map(|(node, _)| node)
+    }
+
     /// Returns the value of the annotation that creates or renews a claim.
-    pub(crate) fn annotation(&self, now: Timestamp) -> String {
+    pub(crate) fn annotation(&self, idle: bool, now: Timestamp) -> String {
         let claim = Claim {
             run: self.run.clone(),
             command: self.command.clone(),
             renewed_at: now,
+            idle,
         };
         json!(claim).to_string()
     }
 
     pub(crate) fn owns(&self, node: &Node) -> bool {
         Claim::read(&node.metadata).is_some_and(|claim| claim.run == self.run)
+    }
+
+    /// Returns whether another run of the same command has claimed the node.
+    pub(crate) fn has_twin(&self, node: &Node) -> bool {
+        let claim = Claim::read(&node.metadata);
+        claim.is_some_and(|claim| claim.command == self.command) && self.is_taken(node)
     }
 
     /// Returns whether another run has claimed the node. An abandoned claim is ignored.

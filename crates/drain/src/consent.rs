@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use belay_core::wording::list_at_most;
 use belay_forecast::{
-    Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, identity,
+    Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, cron_job_of, identity,
 };
 
 /// The subjects that `--accept` can always specify, although they exist only in findings.
@@ -26,7 +26,8 @@ pub struct AcceptFlags {
     pub workloads: Vec<String>,
 }
 
-/// Returns whether a value of `--accept` specifies the workload. One Job of a CronJob stands for all of them.
+/// Returns whether a value of `--accept` specifies the workload. A CronJob, or one of its Jobs, stands for all
+/// of them.
 fn specifies(text: &str, workload: &WorkloadId) -> bool {
     let kind = workload.kind();
     let path = text
@@ -34,12 +35,23 @@ fn specifies(text: &str, workload: &WorkloadId) -> bool {
         .and_then(|rest| rest.strip_prefix('/'))
         .unwrap_or(text);
 
+    let is_its_cron_job = cron_job_of(workload).is_some_and(|owner| specifies(text, &owner));
     match path.split_once('/') {
+        _ if is_its_cron_job => true,
         Some((namespace, name)) => {
             identity(&WorkloadId::new(kind, namespace, name)) == identity(workload)
         }
         None => text == &**workload,
     }
+}
+
+/// Returns whether a value of `--accept` can only specify a CronJob or one of its Jobs, which rarely has pods.
+fn is_scheduled(text: &str) -> bool {
+    let path = text.strip_prefix("Job/").unwrap_or(text);
+    let job = path
+        .split_once('/')
+        .map(|(namespace, name)| WorkloadId::new("Job", namespace, name));
+    text.starts_with("CronJob/") || job.is_some_and(|job| cron_job_of(&job).is_some())
 }
 
 /// Returns the value of `--accept` for a workload.
@@ -62,9 +74,18 @@ pub(crate) fn accept_flags<'a>(workloads: impl Iterator<Item = &'a WorkloadId>) 
 /// Describes the wait for a Job.
 pub(crate) fn describe_job(job: &WorkloadId) -> String {
     format!(
-        "{job} is running. To accept JobInterrupted instead, add --accept {}",
-        argument(job)
+        "{job} is running. To evict the pod anyway, add {}",
+        interrupting_flag(job)
     )
+}
+
+/// Returns the flag that ends the wait for a Job. Pods without a controller rarely have names that can be predicted.
+pub(crate) fn interrupting_flag(job: &WorkloadId) -> String {
+    match cron_job_of(job) {
+        _ if job.kind() == "Pod" => "--force".to_owned(),
+        Some(cron_job) => format!("--accept {cron_job}"),
+        None => format!("--accept {}", argument(job)),
+    }
 }
 
 fn is_restart(finding: &Finding) -> bool {
@@ -104,12 +125,13 @@ impl AcceptFlags {
 
     /// Returns whether the finding is about a Job that the run lets finish.
     pub(crate) fn awaits_job(&self, finding: &Finding) -> bool {
-        finding.reason == FindingReason::JobInterrupted && !self.accepts(finding)
+        finding.impact.can_finish && !self.accepts(finding)
     }
 
     /// Returns whether a flag accepts the interruption of a Job.
     pub(crate) fn covers_job(&self, job: &WorkloadId) -> bool {
-        self.covers(job) || FindingReason::JobInterrupted.severity() > self.fail_on
+        let is_forced = self.unmanaged_pods && job.kind() == "Pod";
+        self.covers(job) || is_forced || FindingReason::JobInterrupted.severity() > self.fail_on
     }
 
     /// Returns the findings that prevent a drain.
@@ -125,7 +147,9 @@ impl AcceptFlags {
     pub(crate) fn unknown<'a>(&self, known: impl Iterator<Item = &'a WorkloadId>) -> Vec<&str> {
         let known: Vec<&WorkloadId> = known.collect();
         let is_known = |text: &str| {
-            CONTROL_PLANE.contains(&text) || known.iter().any(|id| specifies(text, id))
+            CONTROL_PLANE.contains(&text)
+                || is_scheduled(text)
+                || known.iter().any(|id| specifies(text, id))
         };
         self.workloads
             .iter()

@@ -26,11 +26,13 @@ mod reporter;
 mod residents;
 mod run;
 mod scale;
+mod status_line;
 mod summary;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
+mod waits;
 mod watches;
 
 pub use self::consent::AcceptFlags;
@@ -39,4 +41,4 @@ pub use self::options::Options;
 pub use self::proposal::{Mode, Proposal};
 pub use self::protocol::Stop;
 pub use self::reporter::{Format, Reporter};
-pub use self::run::{Signals, run};
+pub use self::run::{Signals, Stopped, run};

@@ -10,8 +10,10 @@ use belay_core::wording::{and_more, counted};
 use belay_forecast::duration;
 use belay_report::page::escape_invisible;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use jiff::Timestamp;
 
 use crate::event::{Event, EventKind, WaitMessage};
+use crate::waits::{Wait, Waits};
 
 /// The view must fit in a small terminal. Finished nodes scroll away above it.
 const MAX_WAITS: usize = 8;
@@ -36,7 +38,7 @@ pub(crate) struct LiveView {
 struct Activity {
     /// The number of pods that have left the node.
     removed: usize,
-    waits: Vec<WaitMessage>,
+    waits: Waits,
 }
 
 impl LiveView {
@@ -74,10 +76,44 @@ impl LiveView {
         !matches!(event.kind, EventKind::Evicted | EventKind::Deleted)
     }
 
-    pub(crate) fn set_waits(&mut self, node: &str, waits: &[WaitMessage]) {
-        self.active.entry(node.to_owned()).or_default().waits = waits.to_vec();
+    pub(crate) fn set_waits(
+        &mut self,
+        node: &str,
+        messages: &[WaitMessage],
+        deadline: Option<Timestamp>,
+        elapsed: Duration,
+    ) {
+        let waits = &mut self.active.entry(node.to_owned()).or_default().waits;
+        waits.set(messages, elapsed);
+        waits.deadline = deadline;
         self.active
-            .retain(|_, activity| activity.removed > 0 || !activity.waits.is_empty());
+            .retain(|_, activity| activity.removed > 0 || !activity.waits.current.is_empty());
+    }
+
+    pub(crate) fn waits(&mut self) -> impl Iterator<Item = (&String, &mut Waits)> {
+        self.active
+            .iter_mut()
+            .map(|(node, activity)| (node, &mut activity.waits))
+    }
+
+    pub(crate) fn progress(&self) -> String {
+        format!(
+            "{} of {} finished",
+            self.finished,
+            counted(self.total, "node")
+        )
+    }
+
+    /// Returns the view as one line, which has the first wait.
+    pub(crate) fn status(&self, elapsed: Duration) -> String {
+        let progress = self.progress();
+        for (node, Activity { waits, .. }) in &self.active {
+            if let Some(wait) = waits.current.first() {
+                let deadline = waits.describe_deadline();
+                return format!("{progress}; {node}: {}{deadline}", describe(wait, elapsed));
+            }
+        }
+        self.headline(elapsed)
     }
 
     pub(crate) fn hide(&mut self) {
@@ -96,18 +132,7 @@ impl LiveView {
 
     /// Returns the progress line. It estimates the rest of the run from the average time per finished node.
     fn headline(&self, elapsed: Duration) -> String {
-        let seconds = elapsed.as_secs();
-        let clock = format!(
-            "{:02}:{:02}:{:02}",
-            seconds / 3600,
-            seconds / 60 % 60,
-            seconds % 60
-        );
-        let progress = format!(
-            "{} of {} finished, {clock} elapsed",
-            self.finished,
-            counted(self.total, "node")
-        );
+        let progress = format!("{}, {} elapsed", self.progress(), clock(elapsed));
 
         let Some(per_node) = self.last_finished_after.checked_div(self.finished as u32) else {
             return progress;
@@ -138,7 +163,7 @@ impl LiveView {
 
         let max_waits = MAX_WAITS / self.active.len().max(1);
         for (node, activity) in &self.active {
-            activity.write_lines(&mut lines, node, max_waits);
+            activity.write_lines(&mut lines, node, max_waits, elapsed);
         }
 
         let queued: Vec<&String> = self
@@ -159,11 +184,22 @@ impl LiveView {
 
 impl Activity {
     /// Adds the lines of one node. With space for fewer than two waits, the node gets a single line.
-    fn write_lines(&self, lines: &mut Vec<String>, node: &str, max_waits: usize) {
-        let describe = |wait: &WaitMessage| escape_invisible(&wait.to_string());
-        let title = format!("  {node}: {} removed", counted(self.removed, "pod"));
+    fn write_lines(
+        &self,
+        lines: &mut Vec<String>,
+        node: &str,
+        max_waits: usize,
+        elapsed: Duration,
+    ) {
+        let waits = &self.waits.current;
+        let describe = |wait| describe(wait, elapsed);
+        let title = format!(
+            "  {node}: {} removed{}",
+            counted(self.removed, "pod"),
+            self.waits.describe_deadline()
+        );
         if max_waits < 2 {
-            match self.waits.first() {
+            match waits.first() {
                 Some(wait) => lines.push(format!("{title}; {}", describe(wait))),
                 None => lines.push(title),
             }
@@ -171,13 +207,29 @@ impl Activity {
         }
 
         lines.push(title);
-        for wait in self.waits.iter().take(max_waits) {
+        for wait in waits.iter().take(max_waits) {
             lines.push(format!("    {}", describe(wait)));
         }
-        if self.waits.len() > max_waits {
-            lines.push(format!("    {}", and_more(self.waits.len() - max_waits)));
+        if waits.len() > max_waits {
+            lines.push(format!("    {}", and_more(waits.len() - max_waits)));
         }
     }
+}
+
+fn clock(time: Duration) -> String {
+    let seconds = time.as_secs();
+    format!(
+        "{:02}:{:02}:{:02}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+/// Returns the wait's age, followed by its message.
+fn describe(wait: &Wait, elapsed: Duration) -> String {
+    let age = clock(elapsed.saturating_sub(wait.since));
+    format!("{age} {}", escape_invisible(&wait.message.to_string()))
 }
 
 fn new_spinner() -> ProgressBar {

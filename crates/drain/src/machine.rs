@@ -38,7 +38,6 @@ use self::closing::Closing;
 use self::context::Context;
 use self::dispatch::Dispatcher;
 use self::node_run::{NodeRun, Phase};
-use self::pause::Timer;
 use self::pre_pulls::PrePulls;
 use crate::event::WaitMessage;
 use crate::progress::{Record, Step};
@@ -53,7 +52,14 @@ pub(crate) struct Machine<'a> {
     pre_pulls: PrePulls,
     closing: Option<Closing>,
     /// What each node is shown to wait for.
-    shown: BTreeMap<String, Vec<WaitMessage>>,
+    shown: BTreeMap<String, Shown>,
+}
+
+#[derive(PartialEq, Eq)]
+struct Shown {
+    waits: Vec<WaitMessage>,
+    /// Since when `--timeout` counts.
+    since: Option<Timestamp>,
 }
 
 impl<'a> Machine<'a> {
@@ -95,6 +101,9 @@ impl<'a> Machine<'a> {
             self.close_if_idle();
         } else {
             self.cx.update_replacements();
+            if self.closing.as_ref().is_some_and(Closing::is_checking) {
+                self.pass_on_marks();
+            }
         }
         self.pre_pulls.advance(&mut self.cx);
 
@@ -103,8 +112,12 @@ impl<'a> Machine<'a> {
             None => None,
         };
         self.cx.write_marks();
+        self.cx.poll_nodes();
 
         let mut actions: Vec<Action> = self.cx.events.drain(..).map(Action::Report).collect();
+        if self.cx.take_list_request() {
+            actions.push(Action::RestartWatches);
+        }
         actions.extend(self.changed_waits());
         actions.extend(self.cx.requests.finish_step(self.cx.now));
         if let Some(outcome) = outcome {
@@ -178,7 +191,11 @@ impl<'a> Machine<'a> {
     /// Returns the name of that node.
     fn store_series(&mut self) -> Option<String> {
         let cx = &mut self.cx;
-        if let Some(last) = self.nodes.iter().rfind(|node| node.phase.is_queued()) {
+        if let Some(last) = self
+            .nodes
+            .iter()
+            .rfind(|node| node.phase.is_queued() && !cx.is_taken(&node.name))
+        {
             last.store_record(cx);
             return Some(last.name.clone());
         }
@@ -190,23 +207,15 @@ impl<'a> Machine<'a> {
             return Some(name);
         }
 
-        // Without a record, the next attempt would take a shrunken control plane as complete.
-        if cx.series.control_plane.is_empty() {
-            return None;
-        }
+        // Without a record, the next attempt would replace the successors too, and take a shrunken control plane as
+        // complete.
         let replaced_after = cx.series.replaced_after?;
+        let is_selected = |name: &str| self.nodes.iter().any(|node| node.name == name);
         let successor = cx.nodes.iter().find(|node| {
-            node.is_ready_control_plane() && node.created_at() > Some(replaced_after)
+            let name = node.name();
+            node.created_at() > Some(replaced_after) && !is_selected(name) && !cx.is_taken(name)
         })?;
         let name = successor.name().to_owned();
-        let is_unfinished = self
-            .nodes
-            .iter()
-            .any(|node| node.name == name && node.phase != Phase::Finished);
-        if is_unfinished {
-            return None;
-        }
-
         cx.set_record(&name, &Record::at(Step::Finished));
         Some(name)
     }
@@ -235,12 +244,7 @@ impl<'a> Machine<'a> {
 
     /// Returns an action for each node whose waits differ from those that are shown.
     fn changed_waits(&mut self) -> Vec<Action> {
-        let current: BTreeMap<String, Vec<WaitMessage>> = self
-            .shown_timers()
-            .into_iter()
-            .filter(|(_, timer)| !timer.waits.is_empty())
-            .map(|(node, timer)| (node.clone(), timer.waits.clone()))
-            .collect();
+        let current = self.current_waits();
 
         let mut actions = Vec::new();
         for node in self.shown.keys() {
@@ -248,14 +252,17 @@ impl<'a> Machine<'a> {
                 actions.push(Action::ShowWaits {
                     node: node.clone(),
                     waits: Vec::new(),
+                    remaining: None,
                 });
             }
         }
-        for (node, waits) in &current {
-            if self.shown.get(node) != Some(waits) {
+        for (node, shown) in &current {
+            if self.shown.get(node) != Some(shown) {
+                let elapsed = shown.since.map(|since| self.cx.elapsed(since));
                 actions.push(Action::ShowWaits {
                     node: node.clone(),
-                    waits: waits.clone(),
+                    waits: shown.waits.clone(),
+                    remaining: elapsed.and_then(|elapsed| self.cx.timeout.remaining(elapsed)),
                 });
             }
         }
@@ -264,21 +271,44 @@ impl<'a> Machine<'a> {
         actions
     }
 
-    /// Returns the timers whose waits are shown, each with the node under which they appear.
-    fn shown_timers(&self) -> Vec<(&String, &Timer)> {
+    /// Returns the waits by the node under which they appear.
+    fn current_waits(&self) -> BTreeMap<String, Shown> {
+        let mut current = BTreeMap::new();
+        let mut add = |node: &String, waits: &[WaitMessage], since: Option<Timestamp>| {
+            if !waits.is_empty() {
+                let waits = waits.to_vec();
+                current.insert(node.clone(), Shown { waits, since });
+            }
+        };
+
         if let Some(closing) = &self.closing {
             let proposal = self.cx.proposal;
             let last_finished = self.cx.summary.finished.last();
             let node = last_finished
                 .or(proposal.plan.nodes.first())
                 .or(proposal.finished.last());
-            return Vec::from_iter(node.map(|node| (node, &closing.timer)));
+            if let Some(node) = node {
+                add(
+                    node,
+                    &closing.timer.waits,
+                    closing.is_checking().then_some(closing.timer.since),
+                );
+            }
+            return current;
         }
 
-        self.nodes
-            .iter()
-            .map(|node| (&node.name, &node.timer))
-            .chain([(&self.dispatcher.node, &self.dispatcher.timer)])
-            .collect()
+        // The queued nodes have no time limit while another one is in progress.
+        let Dispatcher { node, timer, .. } = &self.dispatcher;
+        let queue_since = self.cx.in_progress.is_empty().then_some(timer.since);
+        for node in &self.nodes {
+            let since = match node.phase {
+                Phase::Withdrawing { .. } => None,
+                phase if phase.is_queued() => queue_since,
+                _ => Some(node.timer.since),
+            };
+            add(&node.name, &node.timer.waits, since);
+        }
+        add(node, &timer.waits, queue_since);
+        current
     }
 }

@@ -59,11 +59,6 @@ impl Performer<'_> {
             Request::GetDaemonSet(set) => {
                 Reply::DaemonSet(api::find::<DaemonSet, _>(client, set.path()).await?)
             }
-            Request::GetOutlook {
-                workload,
-                query,
-                now,
-            } => Reply::Outlook(Box::pin(api::outlook(client, &workload, &query, now)).await?),
             Request::GetJobFailure(job) => {
                 Reply::JobFailure(api::has_job_failed(client, &job).await?)
             }

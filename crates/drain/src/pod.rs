@@ -35,6 +35,8 @@ pub(crate) struct Pod {
     /// The names of its PersistentVolumeClaims.
     pub(crate) claims: Vec<String>,
     pub(crate) runs_to_completion: bool,
+    /// Its `restartPolicy` is `Never`.
+    runs_once: bool,
     /// All its containers have exited with 0, and are not restarted. The kubelet reports the phase later.
     pub(crate) has_succeeded: bool,
     /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
@@ -98,10 +100,14 @@ impl Pod {
             .map_or("", String::as_str)
     }
 
-    /// Returns whether the pod does unfinished work for a Job or a similar controller.
+    /// Returns whether the pod does unfinished work for a Job or a similar controller, or without any.
     pub(crate) fn runs_job(&self) -> bool {
-        let has_job = matches!(self.controller, Controller::Job | Controller::Custom);
-        has_job && self.runs_to_completion && self.view.is_active()
+        let is_task = match self.controller {
+            Controller::Job | Controller::Custom => true,
+            Controller::None => self.runs_once,
+            _ => false,
+        };
+        is_task && self.runs_to_completion && self.view.is_active()
     }
 
     /// Returns whether a run has detached the pod from its ReplicaSet.
@@ -147,6 +153,7 @@ impl TryFrom<Value> for Pod {
             deletion_timestamp: metadata.deletion_timestamp,
             claims,
             runs_to_completion: pod.runs_to_completion(),
+            runs_once: pod.spec.runs_once(),
             has_succeeded,
             stamp: stamp(&pod),
             start: Start::of(&status.unwrap_or_default(), pod.status.last_start_time()),

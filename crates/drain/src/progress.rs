@@ -93,6 +93,9 @@ pub(crate) struct Record {
     /// A run has cordoned the node after its maintenance, because it was not healthy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) cordoned_as_broken: bool,
+    /// Another client had cordoned the node during the run, so the run does not uncordon it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_cordon: bool,
     /// Set directly before `--exec` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) residents: Option<Residents>,
@@ -113,6 +116,13 @@ pub(crate) struct Recovery {
     /// The user has accepted that a replacement cannot be created or scheduled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_fail: bool,
+}
+
+impl Series {
+    /// Returns whether the node has a record of the same command.
+    pub(crate) fn is_recorded_on(&self, node: &ObjectMeta) -> bool {
+        Record::read(node).is_some_and(|record| record.series.command == self.command)
+    }
 }
 
 impl Record {

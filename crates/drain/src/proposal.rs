@@ -16,8 +16,8 @@ use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::claim::{self, Claims};
-use crate::consent::outlasts_run;
+use crate::claim::{self, Claim, Claims};
+use crate::consent::{self, outlasts_run};
 use crate::node::Node;
 use crate::options::Options;
 use crate::progress::{self, EarlierRun, Record, Step};
@@ -51,10 +51,10 @@ pub struct Proposal {
     pub(crate) earlier: Option<EarlierRun>,
     /// The selected nodes that such a run has finished.
     pub(crate) finished: Vec<String>,
-    /// The nodes that `--skip-blocked` leaves as they are.
-    pub(crate) blocked: Vec<String>,
-    /// The nodes that are cordoned before the run.
-    pub(crate) cordoned: BTreeSet<String>,
+    /// The nodes that `--skip-blocked` leaves as they are, each with the cause and its remedy.
+    pub(crate) blocked: BTreeMap<String, String>,
+    /// All nodes before the run, by name.
+    pub(crate) nodes: BTreeMap<String, Node>,
     /// When the newest Node was created.
     pub(crate) newest_node: Option<Timestamp>,
     /// The control plane nodes that are Ready now, or those that an unfinished run has recorded if they are more.
@@ -109,6 +109,7 @@ impl Proposal {
     pub(crate) async fn build(
         options: Options,
         all_nodes: &[Node],
+        cron_jobs: &[WorkloadId],
         now: Timestamp,
         forecast: &impl AsyncFn(DrainQuery) -> anyhow::Result<DrainPlan>,
     ) -> anyhow::Result<Self> {
@@ -150,14 +151,17 @@ impl Proposal {
         let mut proposal = Self {
             parallel: evictor.map_or(1, |client| client.parallel as usize),
             can_reorder: plan.forecast.schedule.can_reorder,
-            cordoned: node_names(all_nodes, |node| node.spec.unschedulable),
+            nodes: all_nodes
+                .iter()
+                .map(|node| (node.name().to_owned(), node.clone()))
+                .collect(),
             ready_control_plane: std::cmp::max_by_key(
                 progress::recorded_control_plane(&nodes, now),
                 node_names(all_nodes, Node::is_ready_control_plane),
                 BTreeSet::len,
             ),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
-            blocked: Vec::new(),
+            blocked: BTreeMap::new(),
             options,
             plan,
             claims,
@@ -166,12 +170,36 @@ impl Proposal {
         };
 
         Box::pin(proposal.omit_nodes(forecast)).await?;
-        proposal.check_names()?;
+        proposal.check_names(cron_jobs)?;
 
         let finished_by_others =
             progress::finished_by_other_commands(&nodes, &proposal.options.digest(), now);
         proposal.add_warnings(&finished_by_others);
         Ok(proposal)
+    }
+
+    /// Returns whether the node was cordoned before the run.
+    pub(crate) fn is_cordoned(&self, name: &str) -> bool {
+        self.nodes
+            .get(name)
+            .is_some_and(|node| node.spec.unschedulable)
+    }
+
+    /// Returns a planned node that another client has since maintained, claimed, cordoned or uncordoned.
+    pub(crate) fn changed_node<'n>(&self, current: &'n [Node]) -> Option<&'n str> {
+        let state = |node: &Node| {
+            (
+                Record::read(&node.metadata),
+                Claim::read(&node.metadata),
+                node.boot_id().map(str::to_owned),
+                node.spec.unschedulable,
+            )
+        };
+        let has_changed = |node: &&Node| {
+            let is_planned = self.plan.nodes.iter().any(|name| name == node.name());
+            is_planned && self.nodes.get(node.name()).map(state) != Some(state(node))
+        };
+        current.iter().find(has_changed).map(Node::name)
     }
 
     /// Returns the nodes that an earlier run has started and not finished.
@@ -209,7 +237,7 @@ impl Proposal {
             if !self.options.skip_blocked || blocked.is_empty() {
                 return Ok(());
             }
-            nodes.retain(|node| !blocked.contains(node));
+            nodes.retain(|node| !blocked.contains_key(node));
             self.blocked.extend(blocked);
         }
     }
@@ -266,34 +294,56 @@ impl Proposal {
 
     /// Returns the nodes that `--skip-blocked` leaves as they are. An unfinished node can be unreachable because of its
     /// maintenance, and must then return before another one starts.
-    fn blocked_nodes(&self) -> BTreeSet<String> {
+    fn blocked_nodes(&self) -> BTreeMap<String, String> {
         let plan = &self.plan;
-        let obstacles = self.options.consent.obstacles(&plan.forecast);
-        let blocked = obstacles
-            .iter()
-            .filter(|finding| finding.severity == Severity::Blocked && !awaits_pods(finding))
-            .flat_map(|finding| &finding.nodes);
+        let mut obstacles = self.options.consent.obstacles(&plan.forecast);
+        obstacles.retain(|finding| finding.severity == Severity::Blocked && !awaits_pods(finding));
         let is_in_maintenance = |node: &String| {
             self.unfinished().get(node).is_some_and(|record| {
                 record.step == Step::Maintained || plan.unreachable_nodes.contains(node)
             })
         };
 
+        let mut blocked = BTreeMap::new();
+        for node in plan.nodes.iter().filter(|node| !is_in_maintenance(node)) {
+            let mut findings = obstacles.clone();
+            findings.retain(|finding| finding.nodes.contains(node));
+            let cause = if plan.unreachable_nodes.contains(node) {
+                "it is unreachable. Repair or delete the node, and run the same command".to_owned()
+            } else if let Some(first) = findings.first() {
+                format!(
+                    "{}. {} To see the fix, run `belay forecast {node} --evictor belay`",
+                    consent::list(&findings),
+                    first.message
+                )
+            } else {
+                continue;
+            };
+            blocked.insert(node.clone(), cause);
+        }
         blocked
-            .chain(&plan.unreachable_nodes)
-            .filter(|node| plan.nodes.contains(node) && !is_in_maintenance(node))
-            .cloned()
-            .collect()
     }
 
-    /// Returns the unaccepted findings that starting pods can explain, or none if another finding prevents the run.
-    pub(crate) fn transient_obstacles(&self, mode: Mode) -> Vec<&Finding> {
+    /// Turns the unaccepted findings that starting pods can explain into a warning, unless another finding prevents the
+    /// run. The forecast before each node finds them again, so they delay only their own nodes.
+    pub(crate) fn defer_transient_findings(&mut self, mode: Mode) {
         let mut findings = self.options.consent.obstacles(&self.plan.forecast);
         findings.retain(|finding| awaits_pods(finding) || mode.refuses(finding));
-        if !findings.iter().all(|finding| awaits_pods(finding)) {
-            findings.clear();
+        let are_transient = findings.iter().all(|finding| awaits_pods(finding));
+        if mode == Mode::DryRun || findings.is_empty() || !are_transient {
+            return;
         }
-        findings
+
+        let warning = format!(
+            "starting pods may end {}; Belay waits for that before it drains their nodes",
+            consent::list(&findings)
+        );
+        self.plan.warnings.push(warning);
+        let consent = &self.options.consent;
+        self.plan
+            .forecast
+            .findings
+            .retain(|finding| !awaits_pods(finding) || consent.accepts(finding));
     }
 
     /// Returns the findings of the running Jobs that the run waits for.
@@ -308,7 +358,7 @@ impl Proposal {
 
     /// Fails if a flag specifies an unknown workload, because a mistyped name would have no effect. In a continued run,
     /// an unknown value of `--accept` is only a warning.
-    fn check_names(&mut self) -> anyhow::Result<()> {
+    fn check_names(&mut self, cron_jobs: &[WorkloadId]) -> anyhow::Result<()> {
         let plan = &mut self.plan;
         let unknown = list_at_most(plan.unknown_skips.iter().map(WorkloadId::path), 10);
         ensure!(
@@ -321,7 +371,7 @@ impl Proposal {
             .findings
             .iter()
             .map(|finding| &finding.workload);
-        let known = plan.workloads.iter().chain(with_findings);
+        let known = plan.workloads.iter().chain(with_findings).chain(cron_jobs);
         let unknown = list_at_most(self.options.consent.unknown(known), 10);
         if unknown.is_empty() {
             return Ok(());
@@ -331,7 +381,7 @@ impl Proposal {
         let message = format!("--accept {unknown} matches no workload that has pods");
         ensure!(
             self.earlier.is_some(),
-            "{message}; pass the NAMESPACE/NAME of a finding, or remove the flag"
+            "{message}; pass the NAMESPACE/NAME of a finding or CronJob/NAMESPACE/NAME, or remove the flag"
         );
         plan.warnings.push(message);
         Ok(())
@@ -344,8 +394,8 @@ impl Proposal {
             |node: &String| self.plan.nodes.contains(node) || self.finished.contains(node);
         for (node, _) in self.claims.extract_if(.., |node, _| !is_selected(node)) {
             warnings.push(format!(
-                "another `belay drain` is working on node {node}, or crashed there; concurrent runs can evict all pods \
-                 of a workload without a budget"
+                "another `belay drain` is working on node {node}, or crashed there; this run waits if its nodes must not \
+                 overlap with that one"
             ));
         }
 
@@ -386,7 +436,7 @@ impl Proposal {
 
         let cordoned_by_user = selected
             .iter()
-            .filter(|node| self.cordoned.contains(*node) && !unfinished.contains_key(*node));
+            .filter(|node| self.is_cordoned(node) && !unfinished.contains_key(*node));
         let nodes = list_at_most(cordoned_by_user, 10);
         if !nodes.is_empty() {
             warnings.push(format!(

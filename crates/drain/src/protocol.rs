@@ -2,12 +2,11 @@
 
 use belay_cluster::apply::ApplyError;
 use belay_decide::action::Detachment;
-use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use belay_decide::view::{DeploymentView, ObjectRef, ReplicaSetView};
 use belay_forecast::{PlannedPrePull, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod as Manifest;
 use serde_json::Value;
 use thiserror::Error;
@@ -25,10 +24,16 @@ pub(crate) enum Observation {
     ReplicaSets(Change<ReplicaSetView>),
     Deployments(Change<DeploymentView>),
     StatefulSets(Change<(WorkloadId, Scale)>),
-    /// Why the watches can be out of date, or `None` if they are current.
-    WatchProblem(Option<String>),
+    Watches(WatchState),
     Response(RequestId, Result<Reply, RequestError>),
     Signal(Signal),
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum WatchState {
+    Listing,
+    Current,
+    Failing(String),
 }
 
 /// An event of a watch.
@@ -52,11 +57,15 @@ pub(crate) enum Action {
     Send(RequestId, Box<Request>),
     /// Sends SIGTERM to the command of a [`Request::Run`], which then needs no response.
     Terminate(RequestId),
+    /// Discards the watches with their undelivered events, and starts new ones with a list.
+    RestartWatches,
     Report(Event),
     /// Replaces what a node is shown to wait for.
     ShowWaits {
         node: String,
         waits: Vec<WaitMessage>,
+        /// How long `--timeout` lets the waits continue.
+        remaining: Option<SignedDuration>,
     },
     /// Ends the run. It is the last action.
     Exit(Box<Outcome>),
@@ -115,11 +124,6 @@ pub(crate) enum Request {
         claim: String,
     },
     GetDaemonSet(WorkloadId),
-    GetOutlook {
-        workload: WorkloadId,
-        query: OutlookQuery,
-        now: Timestamp,
-    },
     GetJobFailure(WorkloadId),
     /// Reads the kubelet's Events about a pod.
     GetSandbox(ObjectRef),
@@ -198,7 +202,6 @@ pub(crate) enum Reply {
     Attachments(Vec<VolumeAttachment>),
     VolumeName(Option<String>),
     DaemonSet(Option<Box<DaemonSet>>),
-    Outlook(Outlook),
     /// Whether an Event reports that the Job has failed.
     JobFailure(bool),
     Original(Box<Original>),
@@ -238,6 +241,18 @@ pub(crate) struct RequestError {
     pub(crate) message: String,
 }
 
+impl RequestError {
+    /// Returns whether the request can succeed later. The permissions were checked before the run.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.kind != ErrorKind::Rejected
+    }
+
+    /// Omits the diff of the pod that the API server appends to some rejections.
+    pub(crate) fn first_line(&self) -> &str {
+        self.message.lines().next().unwrap_or_default()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorKind {
     Conflict,
@@ -249,7 +264,8 @@ pub(crate) enum ErrorKind {
     Denied,
     /// An admission webhook holds the eviction.
     Held,
-    /// Authentication or authorization failed.
+    /// Authentication or authorization failed. A login can expire, and a restarted API server denies requests until it
+    /// has read the RBAC objects (kubernetes/kubernetes#121635).
     Unauthorized,
     /// Repeating the request would not help.
     Rejected,

@@ -1,18 +1,19 @@
 //! Writes a run's events to standard output.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use belay_cluster::clock::Clock;
+use belay_forecast::duration;
 use belay_report::page::{HumanReadable, Page, escape_invisible};
 use jiff::Timestamp;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::event::{Event, EventKind, WaitMessage};
 use crate::live_view::LiveView;
+use crate::status_line::StatusLine;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -27,27 +28,12 @@ pub enum Format {
 /// A log has a line only for a wait that lasts this long. JSON has an event for each.
 const LOGGED_AFTER: Duration = Duration::from_secs(10);
 
-struct CurrentWait {
-    wait: WaitMessage,
-    /// When it started, or `None` once it is reported.
-    unreported_since: Option<Instant>,
-}
-
-/// Ignores digits, because a denial can include a countdown.
-fn is_same_wait(one: &WaitMessage, other: &WaitMessage) -> bool {
-    let without_digits = |wait: &WaitMessage| {
-        wait.message
-            .replace(|letter: char| letter.is_ascii_digit(), "")
-    };
-    one.pod == other.pod && without_digits(one) == without_digits(other)
-}
-
 /// Takes the terminal back when a command ends or is terminated.
-struct TerminalLoan<'a>(&'a Cell<bool>);
+struct TerminalLoan<'a>(&'a RefCell<Option<StatusLine>>);
 
 impl Drop for TerminalLoan<'_> {
     fn drop(&mut self) {
-        self.0.set(false);
+        self.0.take();
     }
 }
 
@@ -56,10 +42,8 @@ pub struct Reporter {
     format: Format,
     new_page: Box<dyn Fn() -> Page>,
     view: RefCell<LiveView>,
-    /// The user's command can use the terminal, so the view is not drawn.
-    is_terminal_lent: Cell<bool>,
-    /// By node.
-    waits: RefCell<BTreeMap<String, Vec<CurrentWait>>>,
+    /// It replaces the view while the user's command can use the terminal.
+    status_line: RefCell<Option<StatusLine>>,
     started: Cell<Instant>,
 }
 
@@ -78,8 +62,7 @@ impl Reporter {
             format,
             new_page: Box::new(new_page),
             view: RefCell::default(),
-            is_terminal_lent: Cell::new(false),
-            waits: RefCell::default(),
+            status_line: RefCell::default(),
             started: Cell::new(Instant::now()),
         }
     }
@@ -89,11 +72,11 @@ impl Reporter {
         self.view.replace(LiveView::new(nodes.to_vec()));
     }
 
-    /// Hides the view until `work` has finished.
+    /// Reduces the view to one line until `work` has finished.
     pub(crate) async fn lend_terminal<T>(&self, work: impl Future<Output = T>) -> T {
         self.view.borrow_mut().hide();
-        self.is_terminal_lent.set(true);
-        let _loan = TerminalLoan(&self.is_terminal_lent);
+        self.status_line.replace(Some(StatusLine::default()));
+        let _loan = TerminalLoan(&self.status_line);
         work.await
     }
 
@@ -107,20 +90,25 @@ impl Reporter {
 
     /// Writes an event. Text output omits some of the events about single pods.
     pub(crate) fn emit(&self, event: &Event) {
-        let has_line = match self.format {
-            Format::Json => return self.write_json(event, None),
-            Format::Lines => event.kind != EventKind::Deleted,
-            Format::Live => {
-                let elapsed = self.started.get().elapsed();
-                self.view.borrow_mut().observe(event, elapsed)
+        let elapsed = self.started.get().elapsed();
+        let is_permanent = self.view.borrow_mut().observe(event, elapsed);
+        match self.format {
+            Format::Json => self.write_json(event, None),
+            _ if event.kind == EventKind::NodeFinished => {
+                let progress = self.view.borrow().progress();
+                self.write_line(&format!("{event}: {progress}"));
             }
-        };
-
-        if has_line {
-            let time = Clock::wall().strftime("%H:%M:%SZ");
-            let text = escape_invisible(&event.to_string());
-            self.write(&format!("{time} {text}"));
+            _ if is_permanent => self.write_line(&event.to_string()),
+            Format::Lines if event.kind != EventKind::Deleted => {
+                self.write_line(&event.to_string());
+            }
+            Format::Lines | Format::Live => {}
         }
+    }
+
+    fn write_line(&self, text: &str) {
+        let time = Clock::wall().strftime("%H:%M:%SZ");
+        self.write(&format!("{time} {}", escape_invisible(text)));
     }
 
     /// Emits an event only as JSON, because standard error shows its message.
@@ -142,51 +130,52 @@ impl Reporter {
         self.write(&format!("{gap}{}", page.text().trim_end()));
     }
 
-    /// Sets everything that a node is waiting for now.
-    pub(crate) fn waiting(&self, node: &str, waits: &[WaitMessage]) {
-        if self.format == Format::Live {
-            return self.view.borrow_mut().set_waits(node, waits);
-        }
-
-        let mut by_node = self.waits.borrow_mut();
-        let previous = by_node.remove(node).unwrap_or_default();
-        for wait in waits {
-            let known = previous
-                .iter()
-                .find(|known| is_same_wait(&known.wait, wait));
-            let unreported_since = match known {
-                Some(known) => known.unreported_since,
-                None => Some(Instant::now()),
-            };
-            let current = CurrentWait {
-                wait: wait.clone(),
-                unreported_since,
-            };
-            by_node.entry(node.to_owned()).or_default().push(current);
-        }
+    /// Sets everything that a node is waiting for now, and when `--timeout` ends that.
+    pub(crate) fn waiting(&self, node: &str, waits: &[WaitMessage], deadline: Option<Timestamp>) {
+        let elapsed = self.started.get().elapsed();
+        self.view
+            .borrow_mut()
+            .set_waits(node, waits, deadline, elapsed);
     }
 
     /// Redraws the view, or reports the waits that are due.
     pub(crate) fn refresh(&self) {
-        let delay = match self.format {
-            Format::Live if self.is_terminal_lent.get() => return,
-            Format::Live => return self.view.borrow_mut().draw(self.started.get().elapsed()),
-            Format::Lines => LOGGED_AFTER,
-            Format::Json => Duration::ZERO,
-        };
+        let elapsed = self.started.get().elapsed();
+        match (self.format, &mut *self.status_line.borrow_mut()) {
+            (Format::Live, Some(line)) => line.draw(&self.view.borrow().status(elapsed)),
+            (Format::Live, None) => self.view.borrow_mut().draw(elapsed),
+            (Format::Lines, _) => self.log_waits(LOGGED_AFTER, elapsed),
+            (Format::Json, _) => self.log_waits(Duration::ZERO, elapsed),
+        }
+    }
 
-        for (node, waits) in self.waits.borrow_mut().iter_mut() {
-            for current in waits {
-                let is_due = current
-                    .unreported_since
-                    .is_some_and(|since| since.elapsed() >= delay);
-                if is_due {
-                    current.unreported_since = None;
-                    self.emit(&Event {
-                        pod: current.wait.pod.clone(),
-                        ..Event::new(EventKind::Waiting, Some(node)).with(&current.wait.message)
-                    });
+    fn log_waits(&self, delay: Duration, elapsed: Duration) {
+        let mut due = Vec::new();
+        for (node, waits) in self.view.borrow_mut().waits() {
+            for (wait, age) in waits.take_due(delay, elapsed) {
+                let event = Event {
+                    pod: wait.pod,
+                    ..Event::new(EventKind::Waiting, Some(node)).with(wait.message)
+                };
+                let mut fields = json!({"waitedSeconds": age.as_secs()});
+                if let Some(deadline) = waits.deadline {
+                    fields["deadline"] = json!(deadline);
                 }
+                let times = format!(
+                    "waited {}{}",
+                    duration(age.as_secs()),
+                    waits.describe_deadline()
+                );
+                due.push((event, fields, times));
+            }
+        }
+
+        for (event, fields, times) in due {
+            if self.format == Format::Json {
+                self.write_json(&event, Some(&fields));
+            } else {
+                let progress = self.view.borrow().progress();
+                self.write_line(&format!("{event} ({times}; {progress})"));
             }
         }
     }

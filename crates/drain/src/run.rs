@@ -1,6 +1,7 @@
 //! The loop that passes observations to the state machine, and performs its actions.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use belay_cluster::clock::Clock;
@@ -46,6 +47,24 @@ impl Signals {
     }
 }
 
+/// Why a run did not end well, and what it has left.
+pub struct Stopped {
+    pub stop: Stop,
+    state: String,
+}
+
+impl fmt::Display for Stopped {
+    /// Writes each sentence on its own line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let cause = self.stop.to_string();
+        writeln!(f, "The drain stopped: {}.", cause.replace(". ", ".\n  "))?;
+        match self.stop {
+            Stop::Refused(_) => f.write_str("Nothing was changed."),
+            _ => write!(f, "{}\nTo continue, run the same command.", self.state),
+        }
+    }
+}
+
 /// Drains the nodes until none remains, or a failure or a signal stops the run. Before it reports the summary, it tries
 /// to return the pods that it has left detached to their ReplicaSets.
 pub async fn run(
@@ -53,7 +72,7 @@ pub async fn run(
     proposal: &Proposal,
     reporter: &Reporter,
     signals: Signals,
-) -> Result<(), Stop> {
+) -> Result<(), Stopped> {
     let options = &proposal.options;
     let performer = Performer {
         client,
@@ -83,7 +102,15 @@ pub async fn run(
                 }
                 Action::Terminate(id) => requests.terminate(id),
                 Action::Report(event) => reporter.emit(&event),
-                Action::ShowWaits { node, waits } => reporter.waiting(&node, &waits),
+                Action::RestartWatches => watches = Watches::start(client, options.request_timeout),
+                Action::ShowWaits {
+                    node,
+                    waits,
+                    remaining,
+                } => {
+                    let deadline = remaining.and_then(|time| Clock::wall().checked_add(time).ok());
+                    reporter.waiting(&node, &waits, deadline);
+                }
                 Action::Exit(outcome) => return report_outcome(reporter, *outcome),
             }
         }
@@ -92,7 +119,7 @@ pub async fn run(
 }
 
 /// Reports why the run has stopped, and its summary. Returns its result.
-fn report_outcome(reporter: &Reporter, outcome: Outcome) -> Result<(), Stop> {
+fn report_outcome(reporter: &Reporter, outcome: Outcome) -> Result<(), Stopped> {
     if let Err(stop) = &outcome.result {
         let event = Event::new(EventKind::Stopped, outcome.node.as_deref()).with(stop.to_string());
         reporter.record(&event, None);
@@ -100,7 +127,10 @@ fn report_outcome(reporter: &Reporter, outcome: Outcome) -> Result<(), Stop> {
 
     let summary = &outcome.summary;
     reporter.document(EventKind::Summary, &json!(summary), summary);
-    outcome.result
+    outcome.result.map_err(|stop| Stopped {
+        stop,
+        state: summary.describe_state(),
+    })
 }
 
 type RequestResult = Result<Reply, RequestError>;

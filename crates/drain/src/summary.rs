@@ -19,6 +19,8 @@ pub(crate) struct Summary {
     pub(crate) cordoned: Vec<String>,
     /// The nodes that another client deleted before they were finished.
     pub(crate) deleted: Vec<String>,
+    /// The nodes with pods that have joined the selection of a run without `--exec`.
+    pub(crate) joined: Vec<String>,
     /// The finished nodes that are not healthy, and the missing control plane nodes.
     pub(crate) unhealthy: Vec<String>,
     /// The nodes whose `--exec` was terminated.
@@ -103,6 +105,22 @@ pub(crate) struct InterruptedJob {
 }
 
 impl Summary {
+    /// Describes the state that a stopped run leaves, in one line.
+    pub(crate) fn describe_state(&self) -> String {
+        let cordoned = if self.cordoned.is_empty() {
+            "No selected node is cordoned".to_owned()
+        } else {
+            format!("Cordoned: {}", list_at_most(&self.cordoned, 5))
+        };
+        format!("{} {cordoned}.", self.describe_progress())
+    }
+
+    fn describe_progress(&self) -> String {
+        let finished = self.finished.len();
+        let total = finished + self.remaining.len() + self.skipped.len() + self.deleted.len();
+        format!("Finished {finished} of {}.", counted(total, "node"))
+    }
+
     fn write_problems(&self, page: &mut Page) {
         for node in &self.interrupted_commands {
             page.problem(&format!(
@@ -113,6 +131,12 @@ impl Summary {
             page.problem(&format!(
                 "These nodes are missing or not healthy after --exec: {}.",
                 list_at_most(&self.unhealthy, 10)
+            ));
+        }
+        if !self.joined.is_empty() {
+            page.problem(&format!(
+                "These nodes have joined the selection, and still run pods: {}.",
+                list_at_most(&self.joined, 10)
             ));
         }
 
@@ -143,10 +167,7 @@ impl Summary {
     }
 
     fn write_totals(&self, page: &mut Page) {
-        let finished = self.finished.len();
-        let total = finished + self.remaining.len() + self.skipped.len() + self.deleted.len();
-        let nodes = counted(total, "node");
-        page.heading(&format!("Finished {finished} of {nodes}."), "");
+        page.heading(&self.describe_progress(), "");
 
         let unaffected = self
             .workloads
@@ -177,14 +198,11 @@ impl Summary {
     }
 
     fn write_advice(&self, page: &mut Page) {
-        let has_started = !self.finished.is_empty() || !self.cordoned.is_empty();
         if !self.unhealthy.is_empty() {
             page.paragraph(
                 0,
                 "Repair the unhealthy nodes, and then run the same command.",
             );
-        } else if has_started && !self.remaining.is_empty() {
-            page.paragraph(0, "To continue, run the same command.");
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::pod::Pod;
-use crate::protocol::{Change, Observation};
+use crate::protocol::{Change, Observation, WatchState};
 use crate::scale::Scale;
 
 pub(crate) struct Watches {
@@ -83,15 +83,16 @@ impl Watches {
     /// Returns the state of the watches, and their changes since the previous call.
     pub(crate) fn observations(&mut self) -> Vec<Observation> {
         // A watch is current only after it has sent its list, so its state must be read first.
-        let stale = self.health.iter().find(|health| !health.is_current());
-        let problem = stale.map(|health| {
-            health
+        let outdated = self.health.iter().find(|health| !health.is_current());
+        let state = match outdated {
+            None => WatchState::Current,
+            Some(health) => health
                 .stale_error()
                 .or(health.persistent_error())
-                .unwrap_or_else(|| "reading the cluster".to_owned())
-        });
+                .map_or(WatchState::Listing, WatchState::Failing),
+        };
 
-        let mut observations = vec![Observation::WatchProblem(problem)];
+        let mut observations = vec![Observation::Watches(state)];
         while let Ok(change) = self.changes.try_recv() {
             observations.push(change);
         }

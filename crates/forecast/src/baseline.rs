@@ -147,6 +147,13 @@ pub fn identity(workload: &WorkloadId) -> String {
     if is_scheduled { stem } else { workload }.to_owned()
 }
 
+/// Returns the CronJob that has probably created a Job.
+pub fn cron_job_of(workload: &WorkloadId) -> Option<WorkloadId> {
+    let identity = identity(workload);
+    let (_, name) = identity.strip_suffix('-')?.rsplit_once('/')?;
+    Some(WorkloadId::new("CronJob", workload.namespace()?, name))
+}
+
 impl Baseline {
     fn new(guaranteed: BTreeMap<WorkloadId, ReadyPods>) -> Self {
         Self {

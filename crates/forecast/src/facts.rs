@@ -269,6 +269,8 @@ pub struct PodFacts {
     pub is_ready: bool,
     /// `status.phase` is `Pending`, so the API server ignores budgets when the pod is evicted.
     pub is_pending: bool,
+    /// `spec.restartPolicy` is `Never`.
+    pub runs_once: bool,
     /// The pod is new and Pending, or is an awaited replacement. It is assumed to become ready if it has a node.
     pub is_starting: bool,
     /// The pod is not ready, but has started only recently and has not crashed.

@@ -307,6 +307,18 @@ impl<'a> Inventory<'a> {
         matches!(self.controller(pod), Controller::Job | Controller::None) || self.is_task(pod)
     }
 
+    pub(crate) fn is_running_job(&self, pod: PodIndex) -> bool {
+        let is_job = self.controller(pod) == Controller::Job || self.is_task(pod);
+        is_job && !self.pod(pod).is_pending
+    }
+
+    /// Returns whether the pod runs, and ends by itself, so that `belay drain` can wait for it.
+    pub(crate) fn can_finish(&self, pod: PodIndex) -> bool {
+        let facts = self.pod(pod);
+        let is_bare_task = self.controller(pod) == Controller::None && facts.runs_once;
+        self.is_running_job(pod) || (is_bare_task && !facts.is_pending)
+    }
+
     /// Returns whether the pod does work that ends for a custom controller.
     pub(crate) fn is_task(&self, pod: PodIndex) -> bool {
         *self.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task)

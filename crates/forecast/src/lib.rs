@@ -34,7 +34,7 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use baseline::{Baseline, SavedBaseline, identity};
+pub use baseline::{Baseline, SavedBaseline, cron_job_of, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use changes::handover_notes;

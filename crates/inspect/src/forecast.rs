@@ -381,6 +381,7 @@ fn own_facts(pod: &Pod) -> PodFacts {
         name: pod.metadata.name.clone(),
         is_ready: pod.status.is_ready(),
         is_pending: pod.status.phase == "Pending",
+        runs_once: pod.spec.runs_once(),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
         grace_seconds: saturating_seconds(grace.as_secs()),
         sleep_seconds: pod.spec.pre_stop_sleep_seconds(),

@@ -299,6 +299,11 @@ impl PodSpec {
     pub fn runs_to_completion(&self) -> bool {
         !restarts_always(&self.restart_policy)
     }
+
+    /// Returns whether the pod ends when its containers exit, even after a failure.
+    pub fn runs_once(&self) -> bool {
+        self.restart_policy == "Never"
+    }
 }
 
 fn restarts_always(policy: &str) -> bool {

@@ -81,7 +81,7 @@ pub(in crate::cli) struct DrainArgs {
     /// Accept findings. "restarts" accepts outages that end during the run, or when a pod's only node returns. NAMESPACE/NAME accepts every finding of that workload. Can be repeated.
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_accepted, help_heading = "Findings")]
     accept: Vec<String>,
-    /// Leave blocked and unreachable nodes as they are, drain the others, and exit with code 5.
+    /// Skip nodes that are blocked, unreachable or not drained in time, drain the others, and exit with code 5.
     #[arg(long, help_heading = "Findings")]
     pub(super) skip_blocked: bool,
     /// Refuse to drain if a finding that is not accepted has this severity or worse. The value downtime does not

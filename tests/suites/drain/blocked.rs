@@ -166,7 +166,7 @@ fn job_that_starts_during_the_run_is_awaited() {
         };
         let pod = ns.eventually("the Job runs", SOON, ready_pod).await?;
         gate.open();
-        run.event("Waiting", "JobInterrupted").await?;
+        run.event("Waiting", "batch is running").await?;
         ns.throughout("the Job runs", QUIET, async || {
             ensure_unchanged(ns, &pod).await
         })

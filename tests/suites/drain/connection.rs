@@ -8,10 +8,13 @@ use belay_e2e::clock;
 use belay_e2e::control_plane::write_kubeconfig;
 use belay_e2e::world::{Namespace, test_alone};
 use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::ServiceAccount;
+use kube::api::DeleteParams;
 use serde_json::json;
 
+use super::operator::log_in;
 use super::run::RUN_WITHIN;
-use super::scene::{Scene, test};
+use super::scene::{Scene, create, test};
 use super::script::{Mode, Script};
 
 #[test]
@@ -77,6 +80,51 @@ fn denials_of_a_starting_api_server_are_retried() {
         proxy.reject_writes(None);
         run.exits_with(130).await?;
         scene.settled_pod(ns).await.map(drop)
+    });
+}
+
+#[test]
+fn handover_continues_after_a_silent_connection() {
+    test("silent", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let proxy = ApiProxy::start(ns.cluster(), &scene.operator.kubeconfig).await?;
+        let gate = scene.web.block_readiness();
+        let run = scene
+            .operator
+            .drain_with(proxy.kubeconfig(), &[&scene.node])
+            .await?;
+        run.event("Detached", &scene.pod.name).await?;
+
+        proxy.set_silent(true);
+        gate.open();
+        run.event("Waiting", "the API server does not respond")
+            .await?;
+        proxy.set_silent(false);
+        run.exits_with(0).await?;
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn run_uses_the_token_of_a_new_login() {
+    test("login", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let gate = scene.web.block_readiness();
+        let run = scene.operator.drain(&[&scene.node]).await?;
+        run.event("Detached", &scene.pod.name).await?;
+
+        // A token is valid only for the UID of its ServiceAccount.
+        let accounts = ns.api::<ServiceAccount>();
+        accounts
+            .delete("operator", &DeleteParams::default())
+            .await?;
+        create(accounts, "operator", json!({})).await?;
+        run.event("Waiting", "Unauthorized").await?;
+
+        log_in(ns, "operator", &scene.operator.kubeconfig).await?;
+        gate.open();
+        run.exits_with(0).await?;
+        scene.ensure_moved(ns).await
     });
 }
 

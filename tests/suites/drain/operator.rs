@@ -46,6 +46,25 @@ pub(super) fn rules_in(file: &str, name: &str) -> anyhow::Result<Vec<Value>> {
         .with_context(|| format!("{file} has no ClusterRole {name}"))
 }
 
+/// Writes a kubeconfig with a new token of the ServiceAccount.
+pub(super) async fn log_in(ns: &Namespace, account: &str, kubeconfig: &Path) -> anyhow::Result<()> {
+    let request = serde_json::from_value(json!({"spec": {"audiences": []}}))?;
+    let response = ns
+        .api::<ServiceAccount>()
+        .create_token_request(account, &PostParams::default(), &request)
+        .await?;
+    let credentials = json!({"token": response.status.and_then(|status| status.token)});
+    let control_plane = ns.cluster().control_plane();
+    write_kubeconfig(
+        kubeconfig,
+        control_plane.server(),
+        &control_plane.ca_file(),
+        "default",
+        &credentials,
+    )?;
+    Ok(())
+}
+
 impl Operator {
     /// Creates an account with the documented permissions.
     pub(super) async fn create(ns: &Namespace) -> anyhow::Result<Self> {
@@ -70,21 +89,9 @@ impl Operator {
             "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": ns.name()}]});
         create::<ClusterRoleBinding>(Api::all(ns.client()), &name, binding).await?;
 
-        let request = serde_json::from_value(json!({"spec": {"audiences": []}}))?;
-        let response = ns
-            .api::<ServiceAccount>()
-            .create_token_request(account, &PostParams::default(), &request)
-            .await?;
-        let credentials = json!({"token": response.status.and_then(|status| status.token)});
         let control_plane = ns.cluster().control_plane();
         let kubeconfig = control_plane.work_dir().join(format!("{name}.kubeconfig"));
-        write_kubeconfig(
-            &kubeconfig,
-            control_plane.server(),
-            &control_plane.ca_file(),
-            "default",
-            &credentials,
-        )?;
+        log_in(ns, account, &kubeconfig).await?;
 
         let nodes: Api<Node> = Api::all(client_from(&kubeconfig).await?);
         ns.eventually("the role applies", SOON, async || {

@@ -96,6 +96,7 @@ fn readme_shows_a_real_run() {
             (&replacement.name, REPLACEMENT),
             (&server, "example.com"),
             (&estimate, "about 31 s"),
+            ("times out at 09:30:00Z", "times out at 10:00:00Z"),
         ];
         let picture = variable.iter().fold(picture, |picture, (actual, fixed)| {
             picture.replace(actual, fixed)

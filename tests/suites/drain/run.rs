@@ -8,7 +8,7 @@ use belay_e2e::tools::{Exit, Running};
 use belay_e2e::world::eventually;
 use serde_json::Value;
 
-/// Timeout for a run. The longest one waits for a handover to stall.
+/// Timeout for a run.
 pub(super) const RUN_WITHIN: Duration = Duration::from_mins(4);
 
 pub(super) struct Run {

@@ -21,8 +21,15 @@ fn replacement_that_never_becomes_ready_stops_the_run_and_the_old_pod_serves() {
         let _gates = [scene.web.block_readiness(), api.block_readiness()];
         let load = ns.load("web", 2).await?;
 
-        let run = scene.operator.drain(&[&scene.node]).await?;
+        let run = scene
+            .operator
+            .drain(&[&scene.node, "--timeout=40s"])
+            .await?;
         run.exits_with(5).await?;
+        ensure!(
+            run.stderr_contains(&format!("Finished 0 of 1 node. Cordoned: {}.", scene.node)),
+            "{run}"
+        );
         let has_hint =
             |name: &str| run.stderr_contains(&format!("--skip-handover {}/{name}", ns.name()));
         ensure!(has_hint("web") || has_hint("api"), "{run}");

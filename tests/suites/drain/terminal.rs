@@ -3,21 +3,30 @@
 use anyhow::ensure;
 use belay_e2e::terminal::Terminal;
 use belay_e2e::world::Namespace;
+use k8s_openapi::api::core::v1::Node;
+use kube::Api;
 use serde_json::json;
 
 use super::run::RUN_WITHIN;
-use super::scene::{Scene, start_database, test, web};
+use super::scene::{Scene, patch, start_database, test, web};
+use super::script::{Mode, Script};
 use crate::support::SOON;
 
 pub(super) const QUESTION: &str = "[y/N]";
 const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
 const ERASE_LINE: &str = "\x1b[2K";
+const RESET_SCROLLING: &str = "\x1b[r";
 
 /// Starts a drain, and waits for its question.
-async fn ask(ns: &Namespace, scene: &Scene) -> anyhow::Result<Terminal> {
-    let belay = ns.cluster().belay_binary().await?;
-    let words = [&belay.to_string_lossy(), "drain", &scene.node];
+async fn ask(ns: &Namespace, scene: &Scene, flags: &[&str]) -> anyhow::Result<Terminal> {
+    let belay = ns
+        .cluster()
+        .belay_binary()
+        .await?
+        .to_string_lossy()
+        .into_owned();
+    let words = [&[&belay, "drain", &scene.node], flags].concat();
     let terminal = Terminal::start(ns.cluster(), &scene.operator.kubeconfig, 200, &words).await?;
     ns.eventually("the question follows the handovers", SOON, async || {
         let output = terminal.output();
@@ -38,7 +47,7 @@ fn declined_drain_does_not_write() {
     test("declined", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
         for (keys, expected) in [("n\n", 1), ("\n", 1), (CTRL_D, 1), (CTRL_C, 130)] {
-            let mut terminal = ask(ns, &scene).await?;
+            let mut terminal = ask(ns, &scene, &[]).await?;
             terminal.press(keys).await?;
             let code = terminal.exit(SOON).await?;
             ensure!(
@@ -51,6 +60,46 @@ fn declined_drain_does_not_write() {
     });
 }
 
+async fn shows(
+    ns: &Namespace,
+    terminal: &Terminal,
+    text: &str,
+    times: usize,
+) -> anyhow::Result<()> {
+    ns.eventually(text, RUN_WITHIN, async || {
+        let output = terminal.output();
+        ensure!(output.matches(text).count() >= times, "{output}");
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn changed_node_needs_another_confirmation_and_the_command_leaves_a_status_line() {
+    test("asked-again", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let script = Script::create(ns)?;
+        script.set(Mode::Blocked)?;
+        let mut terminal = ask(ns, &scene, &["--exec", &script.command]).await?;
+
+        let cordon = json!({"spec": {"unschedulable": true}});
+        patch::<Node>(Api::all(ns.client()), &scene.node, cordon).await?;
+        terminal.press("y\n").await?;
+        shows(ns, &terminal, QUESTION, 2).await?;
+        scene.operator.ensure_no_writes()?;
+
+        terminal.press("y\n").await?;
+        shows(ns, &terminal, "--exec is running, times out at", 2).await?;
+        terminal.press(CTRL_C).await?;
+        ensure!(
+            terminal.exit(RUN_WITHIN).await? == Some(130),
+            "{}",
+            terminal.output()
+        );
+        shows(ns, &terminal, RESET_SCROLLING, 1).await
+    });
+}
+
 #[test]
 fn confirmation_accepts_the_findings_and_the_live_view_shows_the_waiting_pods() {
     test("confirmed", async |ns: &Namespace| {
@@ -58,7 +107,7 @@ fn confirmation_accepts_the_findings_and_the_live_view_shows_the_waiting_pods() 
         let database = start_database(ns, json!({})).await?;
         ns.nodes(1).await?;
         let gate = scene.web.block_readiness();
-        let mut terminal = ask(ns, &scene).await?;
+        let mut terminal = ask(ns, &scene, &[]).await?;
         ensure!(
             terminal.output().contains("NoReplicaLeft"),
             "{}",

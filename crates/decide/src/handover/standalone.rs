@@ -4,13 +4,12 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use super::plan::{HandoverRules, Input, Outlook, Plan};
+use super::plan::{HandoverRules, Input, Plan};
 use super::situation::Workload;
-use super::{detach, marks, method, wait};
+use super::{detach, marks, method};
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
-    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, WaitReason, WorkloadRef,
-    hold_name,
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
 };
 use crate::view::{DeploymentView, PodView, Spread, Strategy};
 
@@ -101,15 +100,9 @@ pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldV
     }
 }
 
-/// Decides the next writes for a workload's holds. Each call is an eviction request, so no hold is abandoned.
-/// `refused` is the error of the previous write.
-pub fn reconcile(
-    workload: &Workload<'_>,
-    holds: &mut [HoldView],
-    outlook: Option<Outlook>,
-    refused: Option<&str>,
-    now: Timestamp,
-) -> Plan {
+/// Decides the next writes for a workload's holds. Each call is an eviction request, so no hold is abandoned. A
+/// stall releases no hold, because the old pod still serves.
+pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], now: Timestamp) -> Plan {
     for hold in &mut *holds {
         hold.status.last_requested_at = Some(now);
     }
@@ -127,9 +120,9 @@ pub fn reconcile(
         protection: Some(&protection),
         holds: holds.iter().map(|hold| (hold, victim(hold))).collect(),
         live: None,
-        outlook,
+        outlook: None,
         is_karpenter_outdated: None,
-        refused,
+        refused: None,
         rules: &HandoverRules::default(),
         now,
     };
@@ -149,24 +142,9 @@ pub fn reconcile(
         &open,
         &mut plan,
     );
-    wait::reconcile(&input, workload, &protection.settings, &mut plan);
     marks::finish_released(&input, &mut plan);
     method::record(&input, &mut plan);
     plan
-}
-
-/// Returns whether a drain continues with a hold in this state. A controller would also wait for a workload's last
-/// pod, or allow its eviction, but here a user can decide.
-pub fn is_on_track(status: &HoldStatus) -> bool {
-    match status.outcome {
-        Some(outcome) => matches!(
-            outcome,
-            Outcome::HandedOver | Outcome::VictimGone | Outcome::NotNeeded
-        ),
-        None => status
-            .wait
-            .is_none_or(|wait| wait.reason == WaitReason::Progress),
-    }
 }
 
 #[cfg(test)]

@@ -159,14 +159,9 @@ pub fn shortage<'a>(
 }
 
 impl RecoveryWatch {
-    /// Records an observation. The workload is stalled if, for longer than `patience`, its number of ready pods has not
+    /// Records an observation. The workload is stalled if, for longer than [`STALL_WAIT`], its number of ready pods has not
     /// changed and no pod has made progress.
-    pub fn observe(
-        &mut self,
-        seen: &WorkloadObservation<'_>,
-        patience: SignedDuration,
-        now: Timestamp,
-    ) -> Recovery {
+    pub fn observe(&mut self, seen: &WorkloadObservation<'_>, now: Timestamp) -> Recovery {
         let ready = seen.count(|pod| pod.ready_since.is_some());
         let available = seen.count(|pod| pod.is_available(seen.min_ready_seconds, now));
         let total_ready = ready + seen.serving;
@@ -198,7 +193,7 @@ impl RecoveryWatch {
             ready,
             available,
             missing: expected.saturating_sub(available + seen.serving + seen.stranded),
-            is_stalled: now.duration_since(unchanged_since) > patience,
+            is_stalled: now.duration_since(unchanged_since) > STALL_WAIT,
         }
     }
 }

@@ -1,8 +1,6 @@
 mod drains;
 mod webhook;
 
-use jiff::SignedDuration;
-
 use super::*;
 use crate::testing::{OLD, after, pod};
 use crate::view::{PodPhase, PodView};
@@ -134,7 +132,7 @@ fn last_ready_pod_leaves_only_with_a_handover_or_consent() {
             "held without progress",
             held,
             stalled(accepted(alone)),
-            Step::Stop(EvictionHarm::NoReadyPod),
+            recovery(EvictionHarm::NoReadyPod),
         ),
         ("accepted", PLAIN, accepted(alone), Step::Evict),
         (
@@ -153,7 +151,7 @@ fn last_ready_pod_leaves_only_with_a_handover_or_consent() {
             "not accepted, without progress",
             PLAIN,
             stalled(alone),
-            Step::Stop(EvictionHarm::NoReadyPod),
+            recovery(EvictionHarm::NoReadyPod),
         ),
     ] {
         assert_eq!(next_steps(&[pod], &[workload]), [expected], "{name}");
@@ -198,7 +196,10 @@ fn each_stage_waits_only_for_its_part_of_a_handover() {
             },
             [Step::Evict, Step::Evict, neighbor, neighbor],
         ),
-        (State::Overdue, [Step::Evict; 4]),
+        (
+            State::Overdue,
+            [Step::Evict, Step::Evict, neighbor, neighbor],
+        ),
     ] {
         let step = |(pod, own)| {
             next_steps(
@@ -277,7 +278,7 @@ fn members_leave_one_at_a_time_unless_a_budget_allows_more_and_a_majority_remain
             "the previous one failed",
             PLAIN,
             stalled(workload(5, 2, 1)),
-            [Step::Stop(EvictionHarm::SecondMember); 2],
+            [second; 2],
         ),
         (
             "pinned",
@@ -402,9 +403,8 @@ fn replacement_is_missing_until_it_is_available_and_stalls_without_progress() {
         ("available", Some(ready(1)), seen, (0, true)),
     ] {
         let mut watch = RecoveryWatch::default();
-        let mut observe = |seen: &WorkloadObservation<'_>, second| {
-            watch.observe(seen, SignedDuration::from_mins(1), after(second))
-        };
+        let mut observe =
+            |seen: &WorkloadObservation<'_>, second| watch.observe(seen, after(second));
         observe(&WorkloadObservation { serving: 2, ..seen }, -500);
         let seen = WorkloadObservation {
             others: replacement.as_slice(),

@@ -9,7 +9,7 @@ fn crashed_run_of_version_0_4_0_continues_at_its_claim() {
         let claim = Claim {
             command,
             renewed_at: now - SignedDuration::from_hours(age_hours),
-            run: String::new(),
+            ..Claim::default()
         };
         finished_by_old_version(
             &Claims::from([("c".to_owned(), claim)]),

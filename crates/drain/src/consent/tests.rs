@@ -146,3 +146,25 @@ fn printed_flags_are_the_narrowest() {
         assert_eq!(flags(findings).join(" "), expected);
     }
 }
+
+#[test]
+fn cron_job_is_known_while_it_is_idle_and_covers_its_jobs() {
+    let cron_job = WorkloadId::new("CronJob", "shop", "backup");
+    let job = WorkloadId::new("Job", "shop", "backup-29876543");
+    let other = WorkloadId::new("Job", "shop", "backup-db-29876543");
+
+    for (text, needs_list) in [
+        ("shop/backup", true),
+        ("CronJob/shop/backup", false),
+        ("shop/backup-29000000", false),
+    ] {
+        let flags = consent(&[text]);
+        assert!(flags.covers(&job) && !flags.covers(&other), "{text}");
+        assert_eq!(flags.unknown([&cron_job].into_iter()), [""; 0], "{text}");
+        assert_eq!(
+            flags.unknown([].into_iter()).is_empty(),
+            !needs_list,
+            "{text}"
+        );
+    }
+}

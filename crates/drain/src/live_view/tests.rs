@@ -6,7 +6,12 @@ fn view_shows_every_node_in_progress_within_24_rows() {
     for in_progress in 1..=16 {
         let mut view = LiveView::new(nodes.clone());
         for node in &nodes[..in_progress] {
-            view.set_waits(node, &vec![WaitMessage::only("terminating"); 30].concat());
+            view.set_waits(
+                node,
+                &vec![WaitMessage::only("terminating"); 30].concat(),
+                None,
+                Duration::ZERO,
+            );
         }
         let lines = view.lines(Duration::ZERO);
         let shown = lines
@@ -19,6 +24,27 @@ fn view_shows_every_node_in_progress_within_24_rows() {
             lines.join("\n")
         );
     }
+}
+
+#[test]
+fn wait_has_its_age_and_its_deadline() {
+    let mut view = LiveView::new(vec!["a".to_owned()]);
+    let deadline = "2027-01-01T03:30:00Z".parse().ok();
+    let waits = WaitMessage::only("the node is not Ready");
+    view.set_waits("a", &waits, deadline, Duration::from_secs(20));
+
+    let now = Duration::from_secs(85);
+    assert_eq!(
+        view.lines(now)[1..],
+        [
+            "  a: 0 pods removed, times out at 03:30:00Z",
+            "    00:01:05 the node is not Ready"
+        ]
+    );
+    assert_eq!(
+        view.status(now),
+        "0 of 1 node finished; a: 00:01:05 the node is not Ready, times out at 03:30:00Z"
+    );
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The pods and workloads that the watches have reported.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -26,6 +27,10 @@ struct CachedPod {
 
 #[derive(Default)]
 pub(super) struct Cache {
+    /// When the watches were started.
+    pub(super) listed_at: Timestamp,
+    /// They must be started again.
+    pub(super) needs_list: Cell<bool>,
     index: Index,
     stateful_sets: BTreeMap<WorkloadId, Scale>,
     /// By `NAMESPACE/NAME`.
@@ -44,6 +49,16 @@ pub(super) struct Cache {
 }
 
 impl Cache {
+    /// Returns whether the watches were started at or after this time, and requests that if not. A dead watch looks
+    /// like a cluster in which nothing changes.
+    pub(super) fn is_listed_since(&self, time: Timestamp) -> bool {
+        let is_listed = self.listed_at >= time;
+        if !is_listed {
+            self.needs_list.set(true);
+        }
+        is_listed
+    }
+
     /// Applies a change of pods, ReplicaSets or Deployments to the index that handovers read.
     pub(super) fn update_index<V>(&mut self, change: Change<V>)
     where

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use belay_core::wording::{counted, list_at_most};
+use belay_core::wording::list_at_most;
 use belay_decide::view::STALL_WAIT;
 use belay_forecast::WorkloadId;
 use jiff::SignedDuration;
 
 use super::context::Context;
-use super::node_run::{NodeRun, UNDO_LIMIT};
+use super::node_run::NodeRun;
 use super::pause::{Flow, Pause, Timer};
 use super::pre_pulls::PrePulls;
 use super::requests::Freshness;
@@ -67,6 +67,11 @@ impl Closing {
             record_problem: None,
             has_not_started,
         }
+    }
+
+    /// Returns whether the run still waits for its nodes and pods, which `--timeout` limits.
+    pub(super) fn is_checking(&self) -> bool {
+        self.stage == Stage::LastChecks
     }
 
     /// Runs the stages until one must wait, and gives up any that fails or expires. Returns the outcome after the last.
@@ -156,7 +161,7 @@ impl Closing {
     fn expiry(&self, cx: &mut Context<'_>) -> Option<Stop> {
         let elapsed = self.timer.elapsed(cx.now);
         if self.stage == Stage::LastChecks {
-            if !cx.timeout.is_exceeded(elapsed) {
+            if !cx.has_expired(elapsed) {
                 return None;
             }
             let subject = "the wait after the last node";
@@ -166,12 +171,12 @@ impl Closing {
 
         let is_best_effort = matches!(self.stage, Stage::DeletingPrePulls | Stage::Summarizing)
             || !cx.cleanup_problems.is_empty();
-        let limit = if is_best_effort {
-            BEST_EFFORT_LIMIT
+        let is_overdue = if is_best_effort {
+            elapsed >= BEST_EFFORT_LIMIT
         } else {
-            UNDO_LIMIT
+            cx.must_give_up(elapsed)
         };
-        let must_end = cx.signal == Some(Signal::Abort) || elapsed >= limit;
+        let must_end = cx.signal == Some(Signal::Abort) || is_overdue;
         must_end.then(|| Stop::Failed(self.timer.cause()))
     }
 
@@ -194,7 +199,7 @@ impl Closing {
             }
             Stage::Summarizing => {
                 let message = format!(
-                    "the summary can omit cordoned or unhealthy nodes and failed Jobs, because they cannot be read: {stop}"
+                    "the summary can omit failed Jobs, and nodes that are cordoned, unhealthy or new in the selection, because they cannot be read: {stop}"
                 );
                 cx.warn_about_run(message);
                 Stage::Ended
@@ -207,7 +212,7 @@ impl Closing {
     }
 
     /// Waits for the finished nodes to be healthy and for the replacements, unless the run has stopped. Fails if a node
-    /// was skipped, or an outage continues that was not accepted.
+    /// was skipped.
     fn await_last_checks(&mut self, cx: &mut Context<'_>) -> Flow {
         if cx.stop.is_some() {
             return Ok(());
@@ -217,8 +222,10 @@ impl Closing {
         await_replacements(cx, self.timer.elapsed(cx.now))?;
 
         if !cx.summary.skipped.is_empty() {
-            let nodes = counted(cx.summary.skipped.len(), "node");
-            return Err(Pause::failed(format!("--skip-blocked skipped {nodes}")));
+            let nodes = list_at_most(&cx.summary.skipped, 10);
+            return Err(Pause::failed(format!(
+                "--skip-blocked skipped {nodes}. Fix the causes, which the output shows as NodeSkipped"
+            )));
         }
 
         self.is_complete = true;
@@ -228,11 +235,10 @@ impl Closing {
     /// Finds the records of this command. If there are several, the first one marks the run as complete.
     fn mark_completion(&mut self, cx: &mut Context<'_>) -> Flow {
         cx.read(Request::ListNodes, Freshness::Since(self.timer.since))?;
-        let is_own = |record: Record| record.series.command == cx.series.command;
         self.recorded = cx
             .nodes
             .iter()
-            .filter(|node| Record::read(&node.metadata).is_some_and(is_own))
+            .filter(|node| cx.series.is_recorded_on(&node.metadata))
             .map(|node| node.name().to_owned())
             .collect();
 
@@ -297,7 +303,7 @@ fn release_claims(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Stage {
     Stage::ReleasingClaims
 }
 
-/// Waits for the replacements of the evicted pods. Fails if an outage that was not accepted outlasts that wait.
+/// Waits for the replacements of the evicted pods, and for the end of each outage that was not accepted.
 fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
     cx.await_watches()?;
     let awaited = &cx.replacements.awaited;
@@ -311,7 +317,7 @@ fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
     }
 
     if !down.is_empty() {
-        return Err(Pause::failed(format!(
+        return Err(Pause::waiting(format!(
             "these workloads are still down: {}",
             list_at_most(down, 10)
         )));

@@ -20,10 +20,17 @@ use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::progress::Series;
 use crate::proposal::Proposal;
-use crate::protocol::{Signal, Stop};
+use crate::protocol::{Signal, Stop, WatchState};
 use crate::residents::Residents;
 use crate::summary::Summary;
 
+/// How long a run that stops tries to undo its changes. A restart of the API server can take minutes.
+const UNDO_LIMIT: SignedDuration = SignedDuration::from_mins(10);
+
+/// How long a timeout waits for the lists that confirm it.
+const LIST_LIMIT: SignedDuration = SignedDuration::from_secs(30);
+
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Context<'a> {
     pub(super) proposal: &'a Proposal,
     pub(super) options: &'a Options,
@@ -40,7 +47,9 @@ pub(super) struct Context<'a> {
     pub(super) skew: SignedDuration,
 
     pub(super) cache: Cache,
-    watch_problem: Option<String>,
+    watches: WatchState,
+    /// A request has got no response in time, and none has succeeded since.
+    is_disconnected: bool,
     pub(super) nodes: Nodes,
     pub(super) requests: Requests,
 
@@ -137,16 +146,13 @@ impl<'a> Context<'a> {
             timeout: Timeout(options.query.timeout_seconds),
             series: series(proposal, &run_id),
             series_holder: None,
-            claimant: Claimant {
-                run: run_id,
-                command: options.digest(),
-                abandoned: proposal.claims.clone(),
-            },
+            claimant: Claimant::new(run_id, options.digest(), proposal.claims.clone()),
             started_at: now,
             now,
             skew: SignedDuration::ZERO,
             cache: Cache::default(),
-            watch_problem: Some("reading the cluster".to_owned()),
+            watches: WatchState::Listing,
+            is_disconnected: false,
             nodes: Nodes::default(),
             requests: Requests::default(),
             marks: BTreeMap::new(),
@@ -172,7 +178,7 @@ impl<'a> Context<'a> {
             cleanup_problems: Vec::new(),
             events: Vec::new(),
             summary: Summary {
-                skipped: proposal.blocked.clone(),
+                skipped: proposal.blocked.keys().cloned().collect(),
                 ..Summary::default()
             },
         };
@@ -220,6 +226,17 @@ impl<'a> Context<'a> {
         &self.claimant.run
     }
 
+    /// Returns whether another run holds the node's claim.
+    pub(super) fn is_taken(&self, name: &str) -> bool {
+        let node = self.nodes.get(name);
+        node.is_some_and(|node| self.claimant.is_taken(node))
+    }
+
+    /// Returns the nodes that other runs are draining or maintaining.
+    pub(super) fn nodes_of_other_runs(&self) -> Vec<String> {
+        self.claimant.other_nodes().cloned().collect()
+    }
+
     pub(super) fn has_exec(&self) -> bool {
         self.options.exec.is_some()
     }
@@ -235,10 +252,43 @@ impl<'a> Context<'a> {
 
     /// No decision about pods is made while the cache can be out of date.
     pub(super) fn await_watches(&self) -> Flow {
-        match &self.watch_problem {
-            Some(problem) => Err(Pause::waiting(problem)),
-            None => Ok(()),
+        match &self.watches {
+            WatchState::Failing(problem) => Err(Pause::waiting(problem)),
+            _ if self.is_disconnected => Err(Pause::waiting("the API server does not respond")),
+            WatchState::Listing => Err(Pause::Pending),
+            WatchState::Current if self.cache.needs_list.get() => Err(Pause::Pending),
+            WatchState::Current => Ok(()),
         }
+    }
+
+    /// Returns whether the watches must be started again, and then expects their lists.
+    pub(super) fn take_list_request(&mut self) -> bool {
+        let is_needed = self.cache.needs_list.take();
+        if is_needed {
+            self.cache.listed_at = self.now;
+            self.watches = WatchState::Listing;
+        }
+        is_needed
+    }
+
+    /// Returns whether a wait has exceeded `--timeout`, according to objects that were listed afterward.
+    pub(super) fn has_expired(&self, elapsed: SignedDuration) -> bool {
+        let Some(remaining) = self.timeout.remaining(elapsed) else {
+            return false;
+        };
+        if remaining.is_positive() {
+            return false;
+        }
+
+        // A list from the last second before the deadline also counts, because the skew can change.
+        let deadline = self.now + remaining - SignedDuration::from_secs(1);
+        let is_confirmed = self.cache.is_listed_since(deadline) && self.await_watches().is_ok();
+        is_confirmed || -remaining >= LIST_LIMIT
+    }
+
+    /// Returns whether the run has tried long enough to undo a change or to remove its marks.
+    pub(super) fn must_give_up(&self, elapsed: SignedDuration) -> bool {
+        elapsed >= UNDO_LIMIT && (self.stop.is_some() || self.timeout.is_exceeded(elapsed))
     }
 
     pub(super) fn update_replacements(&mut self) {
@@ -263,6 +313,14 @@ impl<'a> Context<'a> {
     pub(super) fn warn(&mut self, node: &str, message: String) {
         self.events
             .push(Event::new(EventKind::Warning, Some(node)).with(message));
+    }
+
+    pub(super) fn warn_about_recovery(&mut self, node: &str, workload: &WorkloadId) {
+        let problem = self.cache.describe_problem(workload);
+        let message = format!(
+            "{workload} has not recovered within --timeout{problem}, but --accept specifies it"
+        );
+        self.warn(node, message);
     }
 
     /// Reports a warning that is not about one node.

@@ -1,19 +1,21 @@
 //! Describes the pods that leave a node, and their workloads, to [`order::next_steps`].
 
+mod consent;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use belay_core::{PodPhase, quorum};
-use belay_decide::drain::DEFAULT_ABANDON_AFTER;
-use belay_decide::order::recheck::{Announcement, Expectation};
 use belay_decide::order::{self, AcceptedHarm, Handover, Peers, Readiness, State, Step};
 use belay_decide::view::{PodView, STALL_WAIT};
-use belay_forecast::{Finding, FindingReason, WorkloadId};
+use belay_forecast::{FindingReason, WorkloadId};
 use jiff::Timestamp;
 
+pub(super) use self::consent::is_outage_accepted;
+use self::consent::{awaits_job, expectation, forecast_harm};
 use super::context::Context;
 use super::evictions::Evictions;
-use super::handovers::{self, Handovers};
+use super::handovers::Handovers;
 use super::peers;
 use super::recheck::NodePlan;
 use crate::event::EventKind;
@@ -29,8 +31,14 @@ pub(super) struct Departures {
     pods: BTreeMap<String, Departure>,
     /// [`order::Pod::workload`] is a position in this list.
     workloads: Vec<DepartingWorkload>,
+    /// The latest decisions: the workloads with accepted harm whose recovery a pod waits for, by their names in the
+    /// cache. A stall ends that wait.
+    pub(super) recovering: BTreeSet<WorkloadId>,
+    /// The latest decisions: a handover makes no progress.
+    pub(super) is_stalled: bool,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct Departure {
     /// The latest state, which remains after the pod is gone.
     pod: Rc<Pod>,
@@ -39,6 +47,8 @@ struct Departure {
     ready_at: Option<Timestamp>,
     /// The pod runs a Job whose interruption is not accepted.
     awaits_job: bool,
+    /// Its latest step was to wait for its workload's recovery.
+    awaits_sibling: bool,
     is_handed_over: bool,
     is_gone: bool,
 }
@@ -53,6 +63,8 @@ struct DepartingWorkload {
     peers: BTreeSet<WorkloadId>,
     /// The UIDs of the pods that had a node before the drain.
     scheduled_before: BTreeSet<String>,
+    /// Since when the cache has shown that it lacks a pod, and makes no progress.
+    stalled_at: Option<Timestamp>,
 }
 
 /// The next step of one pod.
@@ -85,71 +97,6 @@ pub(super) fn is_abandoned(cx: &Context<'_>, pod: &Pod) -> bool {
 /// Returns whether the pod has completed its task. It remains on the node, because its controller may not have seen that.
 pub(super) fn is_completed(pod: &Pod) -> bool {
     pod.has_succeeded && pod.view.is_finished() && !pod.view.terminating
-}
-
-/// Returns the worst harm that the findings show for a workload on a node.
-fn forecast_harm(findings: &[Finding], workload: &WorkloadId, node: &str) -> AcceptedHarm {
-    findings
-        .iter()
-        .filter(|finding| {
-            finding.workload == *workload && finding.nodes.iter().any(|name| name == node)
-        })
-        .map(required_consent)
-        .max()
-        .unwrap_or_default()
-}
-
-fn required_consent(finding: &Finding) -> AcceptedHarm {
-    match finding.reason {
-        FindingReason::NoReplicaLeft | FindingReason::WebhookLosesBackends => AcceptedHarm::Outage,
-        FindingReason::QuorumLost => AcceptedHarm::LostMajority,
-        _ => AcceptedHarm::None,
-    }
-}
-
-/// Returns what the forecasts and the flags have led the user to expect for a pod's workload.
-fn expectation(cx: &Context<'_>, plan: &NodePlan, id: &WorkloadId, pod: &Pod) -> Expectation {
-    let first_plan = &cx.proposal.plan;
-    let announced = plan
-        .handovers
-        .planned
-        .iter()
-        .chain(&first_plan.handovers)
-        .find(|handover| handover.workload == *id);
-    let announcement = match announced {
-        Some(handover) if handover.by_webhook => Some(Announcement::ByWebhook),
-        Some(_) if !handovers::is_rejected(cx, id) => Some(Announcement::ByCommand),
-        _ => None,
-    };
-
-    let replicas = match cx.cache.scale(id) {
-        Some(scale) => scale.replicas as usize,
-        None => cx.cache.active_pods(&pod.workload).count(),
-    };
-
-    let flags = &cx.options.consent;
-    Expectation {
-        announcement,
-        is_single_replica: replicas <= 1,
-        is_accepted: flags.covers(id),
-        are_restarts_accepted: flags.covers_all_downtime() || flags.restarts,
-        first_harm: forecast_harm(&first_plan.forecast.findings, id, &plan.node),
-    }
-}
-
-/// Returns whether the forecasts or the flags accept an outage of the pod's workload.
-pub(super) fn is_outage_accepted(cx: &Context<'_>, plan: &NodePlan, pod: &Pod) -> bool {
-    let harm = forecast_harm(&plan.findings, &pod.workload, &plan.node);
-    expectation(cx, plan, &pod.workload, pod).consent(harm) == AcceptedHarm::Outage
-}
-
-/// Returns whether the pod runs a Job whose interruption is not accepted. A forecast has no finding for a Job that is
-/// still Pending, so the lack of a finding accepts only a pod that the forecast saw running.
-fn awaits_job(cx: &Context<'_>, plan: &NodePlan, id: &WorkloadId, pod: &Pod) -> bool {
-    let was_running =
-        pod.view.phase == PodPhase::Running && cx.cache.was_present_at(pod, plan.read_at);
-    let is_accepted = cx.options.consent.covers_job(id) || (was_running && !plan.jobs.contains(id));
-    pod.runs_job() && !is_accepted
 }
 
 /// Starts to follow the recovery of a pod's workload. The run waits for no pod that runs to completion or is not replaced.
@@ -199,6 +146,40 @@ impl Departures {
     pub(super) fn has_movable_pods(&self) -> bool {
         self.present()
             .any(|departure| !departure.view.rules.is_pinned)
+    }
+
+    /// Returns whether a pod is not on its way out, and that wait need not end.
+    pub(super) fn has_waiting_pods(&self) -> bool {
+        self.recovering.is_empty() && self.present().any(|departure| !departure.is_terminating())
+    }
+
+    /// Returns the workloads with a pod that a budget or the lack of a ready sibling keeps on the node.
+    pub(super) fn kept_workloads(&self, evictions: &Evictions) -> BTreeSet<WorkloadId> {
+        self.present()
+            .filter(|departure| departure.view.is_serving())
+            .filter(|departure| {
+                departure.awaits_sibling || evictions.denied_at(&departure.pod).is_some()
+            })
+            .map(|departure| self.workloads[departure.view.workload].id.clone())
+            .collect()
+    }
+
+    /// Adds the handovers of a later plan, and the consent for a workload that now has a single replica.
+    pub(super) fn update_rules(&mut self, cx: &Context<'_>, plan: &NodePlan) {
+        for departure in self.pods.values_mut() {
+            let pod = &departure.pod;
+            let Some(planned) = plan.handovers.pods.get(&pod.name()) else {
+                continue;
+            };
+            let expectation = expectation(cx, plan, &planned.workload, pod);
+            let consent = &mut self.workloads[departure.view.workload].consent;
+            *consent = expectation.consent(AcceptedHarm::None).max(*consent);
+
+            let handover = expectation.handover(planned.rules.handover);
+            if departure.view.state == State::Running && handover != Handover::Never {
+                departure.view.rules.handover = handover;
+            }
+        }
     }
 
     /// Returns the awaited pods of running Jobs, if no other pod can leave before they finish.
@@ -258,6 +239,7 @@ impl Departures {
             },
             ready_at,
             awaits_job: awaits_job(cx, plan, id, &pod),
+            awaits_sibling: false,
             is_handed_over: false,
             is_gone: false,
             pod,
@@ -284,6 +266,7 @@ impl Departures {
             is_announced: false,
             peers: BTreeSet::new(),
             scheduled_before,
+            stalled_at: None,
         });
         self.workloads.len() - 1
     }
@@ -328,11 +311,23 @@ impl Departures {
     ) -> Vec<PodDecision> {
         let mut workloads = Vec::new();
         let mut are_down = Vec::new();
+        self.is_stalled = false;
+        self.recovering.clear();
         for index in 0..self.workloads.len() {
             let others = self.other_pods(cx, index);
             self.observe_pods(index, &others, handovers, evictions, cx.server_time());
 
-            let workload = self.observe_workload(cx, plan, index, &others);
+            let mut workload = self.observe_workload(cx, plan, index, &others);
+            let recovery = &mut workload.recovery;
+            self.is_stalled |= recovery.is_stalled && self.count(index, Departure::is_detached) > 0;
+            // Only accepted harm follows from a stall.
+            let ends_wait = recovery.is_stalled
+                && recovery.missing > 0
+                && workload.consent != AcceptedHarm::None;
+            let stalled_at = &mut self.workloads[index].stalled_at;
+            *stalled_at = ends_wait.then(|| stalled_at.unwrap_or(cx.now));
+            recovery.is_stalled = stalled_at.is_some_and(|at| cx.cache.is_listed_since(at));
+
             let ready_pods = workload.recovery.ready + self.count(index, Departure::is_serving);
             are_down.push(ready_pods == 0);
             workloads.push(workload);
@@ -357,7 +352,13 @@ impl Departures {
             }
 
             let view = departure.view;
+            departure.awaits_sibling = view.state == State::Running
+                && matches!(step, Step::Wait(order::PodWait::Recovery(_)));
             let workload = &self.workloads[view.workload];
+            let can_stall = workload.consent != AcceptedHarm::None && workload.stalled_at.is_none();
+            if departure.awaits_sibling && can_stall {
+                self.recovering.insert(workload.cached_as.clone());
+            }
             let is_running = view.state == State::Running && departure.pod.view.is_active();
             let order::Workload {
                 members, recovery, ..
@@ -446,20 +447,13 @@ impl Departures {
             scale_up: cx.options.query.scale_up,
         };
 
-        // By default, the controller abandons a hold only after `DEFAULT_ABANDON_AFTER` without an eviction request.
-        let patience = if self.count(index, Departure::is_held) > 0 {
-            DEFAULT_ABANDON_AFTER
-        } else {
-            STALL_WAIT
-        };
-
         let now = cx.server_time();
         let peers = self.observe_peers(cx, plan, workload);
         let watch = &mut cx.replacements.moved(&workload.cached_as, &plan.node).watch;
         order::Workload {
             members: scale.map_or(0, |scale| scale.members),
             consent: workload.consent,
-            recovery: watch.observe(&seen, patience, now),
+            recovery: watch.observe(&seen, now),
             peers,
         }
     }
@@ -499,8 +493,8 @@ impl Departure {
         !self.is_gone && matches!(self.view.state, State::Terminating { .. })
     }
 
-    fn is_held(&self) -> bool {
-        !self.is_gone && matches!(self.view.state, State::Held { .. })
+    fn is_detached(&self) -> bool {
+        !self.is_gone && matches!(self.view.state, State::HandingOver { .. })
     }
 
     fn is_running_awaited_job(&self) -> bool {

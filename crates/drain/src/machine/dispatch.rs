@@ -1,8 +1,12 @@
 //! Starts the next node when `--until`, the finished nodes and a new forecast allow that.
 
+mod cordons;
 mod staleness;
+mod turn;
 
-use belay_decide::order::nodes::Window;
+use std::collections::BTreeMap;
+
+use belay_decide::view::STALL_WAIT;
 use belay_forecast::Progress;
 use jiff::{SignedDuration, Timestamp};
 
@@ -35,6 +39,8 @@ pub(super) struct Dispatcher {
     pub(super) timer: Timer,
     /// The latest wait is for a finding or a Job of that node, so that `--skip-blocked` applies.
     is_blocked: bool,
+    /// The nodes that were blocked since the latest pause between forecasts.
+    round: BTreeMap<String, Delay>,
     /// The latest state of the budgets in the namespaces of a delay.
     budgets: Budgets,
 }
@@ -46,6 +52,7 @@ impl Dispatcher {
             node: String::new(),
             timer: Timer::start(now),
             is_blocked: false,
+            round: BTreeMap::new(),
             budgets: Vec::new(),
         }
     }
@@ -62,6 +69,10 @@ impl Dispatcher {
             self.timer.since = cx.now;
         }
 
+        if turn::abandon_accepted_replacements(cx) {
+            self.reset(cx);
+        }
+
         let Err(pause) = self.start_next(cx, nodes) else {
             self.reset(cx);
             return;
@@ -73,7 +84,7 @@ impl Dispatcher {
 
         if let Some(stop) = self.timer.note(pause) {
             cx.stop(&self.node, stop);
-        } else if cx.timeout.is_exceeded(self.timer.elapsed(cx.now)) {
+        } else if cx.has_expired(self.timer.elapsed(cx.now)) {
             self.expire(cx, nodes);
         }
     }
@@ -82,6 +93,7 @@ impl Dispatcher {
         self.abandon_attempt(cx);
         self.timer = Timer::start(cx.now);
         self.is_blocked = false;
+        self.round.clear();
     }
 
     fn abandon_attempt(&mut self, cx: &mut Context<'_>) {
@@ -92,7 +104,7 @@ impl Dispatcher {
         }
     }
 
-    /// Ends a wait that has exceeded `--timeout`, by skipping its node or stopping the run.
+    /// Ends a wait that has exceeded `--timeout`, by skipping the blocked nodes or stopping the run.
     fn expire(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
         // A node that is cordoned for its Jobs can be what blocks the overtaking node, so the timeout applies to the
         // cordoned node.
@@ -118,7 +130,10 @@ impl Dispatcher {
         // A node can be blocked because of its own maintenance, and must then return before another one starts.
         let skippable = find_queued(nodes, &self.node).filter(|node| !node.has_started_command());
         match skippable {
-            Some(node) if self.is_blocked && cx.options.skip_blocked => node.skip(cx, &cause),
+            Some(node) if self.is_blocked && cx.options.skip_blocked => {
+                node.skip(cx, &cause);
+                skip_blocked_nodes(cx, nodes);
+            }
             _ if self.is_blocked => cx.stop(&self.node, Stop::Refused(message)),
             _ => {
                 let stop = health::stop_for_defects(cx, &subject);
@@ -144,7 +159,10 @@ impl Dispatcher {
             self.attempt = match &mut self.attempt {
                 StartAttempt::Due(time) if cx.now < *time => return Err(Pause::Pending),
                 StartAttempt::Due(_) => {
-                    self.node.clone_from(&next.node);
+                    // Until the next verdict, the wait is still about the blocked node.
+                    if !self.is_blocked {
+                        self.node.clone_from(&next.node);
+                    }
                     start_attempt(cx, nodes, &next)?
                 }
                 StartAttempt::Until(node) => {
@@ -158,9 +176,12 @@ impl Dispatcher {
                         StartAttempt::Due(cx.now)
                     }
                 }
-                StartAttempt::Forecast(recheck) => match await_verdict(cx, recheck) {
-                    Ok(Verdict::Drain(plan)) => return self.follow_plan(cx, nodes, plan),
-                    Ok(Verdict::Delay(delay)) => StartAttempt::Delayed(recheck.clone(), delay),
+                StartAttempt::Forecast(recheck) => match await_verdict(cx, nodes, recheck) {
+                    Ok(Verdict::Drain(plan)) => return self.follow_plan(cx, nodes, *plan),
+                    Ok(Verdict::Delay(delay)) => {
+                        let recheck = recheck.clone();
+                        return Err(self.follow_delay(cx, nodes, recheck, delay));
+                    }
                     Err(pause) => return Err(self.retry_later(cx, pause)),
                 },
                 StartAttempt::Delayed(recheck, delay) => {
@@ -174,10 +195,58 @@ impl Dispatcher {
                     if !is_outdated {
                         return Err(Pause::Pending);
                     }
+                    self.round.clear();
                     StartAttempt::Due(cx.now)
                 }
             };
         }
+    }
+
+    /// Moves a blocked node to the end of the queue if another node can be tried. Otherwise, waits until any node of
+    /// the round may have changed.
+    fn follow_delay(
+        &mut self,
+        cx: &Context<'_>,
+        nodes: &mut [NodeRun],
+        recheck: Recheck,
+        mut delay: Delay,
+    ) -> Pause {
+        self.node.clone_from(&delay.node);
+        self.is_blocked = delay.is_blocked;
+        self.timer.waits = WaitMessage::only(&delay.message);
+
+        if let Some(node) = find_queued(nodes, &delay.node) {
+            node.obstacle = delay.is_blocked.then(|| delay.message.clone());
+            // The run's own replacements can cause a finding for a moment, which must not change the order.
+            let is_lasting = recheck.is_alone || self.has_waited(cx);
+            let is_new = !self.round.contains_key(&delay.node);
+            let has_untried_node = std::iter::once(&recheck.node)
+                .chain(&recheck.later_nodes)
+                .any(|name| *name != delay.node && !self.round.contains_key(name));
+            if delay.is_blocked
+                && is_lasting
+                && is_new
+                && has_untried_node
+                && node.can_be_overtaken(cx)
+            {
+                node.postponed_at = Some(cx.now);
+                self.round.insert(delay.node.clone(), delay);
+                self.attempt = StartAttempt::Due(cx.now);
+                return Pause::Pending;
+            }
+        }
+
+        for earlier in self.round.values() {
+            delay.workloads.extend(earlier.workloads.iter().cloned());
+            delay.cost += earlier.cost;
+        }
+        self.attempt = StartAttempt::Delayed(recheck, delay);
+        Pause::Pending
+    }
+
+    /// Returns whether no node has been in progress for longer than a normal recovery takes.
+    fn has_waited(&self, cx: &Context<'_>) -> bool {
+        self.timer.elapsed(cx.now) >= STALL_WAIT
     }
 
     /// Schedules a new attempt if the current one has found something to wait for. Returns the same pause.
@@ -196,24 +265,24 @@ impl Dispatcher {
             self.node.clone_from(&first.name);
         }
 
+        cx.check_twin()?;
         cx.await_watches()?;
-        check_overdue_replacements(cx)?;
-        requeue_for_jobs(cx, nodes)?;
-        await_window(cx, nodes)?;
-        await_failing_replacements(cx)?;
+        turn::check_overdue_replacements(cx)?;
+        cordons::requeue_for_jobs(cx, nodes)?;
+        turn::await_window(cx, nodes)?;
+        turn::await_failing_replacements(cx)?;
 
-        cordon_for_jobs(cx, nodes)?;
+        cordons::cordon_for_jobs(cx, nodes)?;
         let candidates = self.candidates(cx, nodes)?;
         let Some((first, later)) = candidates.split_first() else {
             return Err(Pause::IDLE);
         };
 
-        // `--until` runs only for `first`, so no other node may start instead. A node that is cordoned for its
-        // maintenance must not wait behind others.
+        // A node that is cordoned for its maintenance must not wait behind others.
         let is_cordoned_for_maintenance = cx.has_exec() && first.is_cordoned;
-        let can_reorder = cx.proposal.can_reorder
-            && cx.proposal.parallel > 1
-            && cx.options.until.is_none()
+        let overlaps = cx.proposal.can_reorder && cx.proposal.parallel > 1;
+        let can_reorder = (overlaps || self.has_waited(cx))
+            && first.can_be_overtaken(cx)
             && !is_cordoned_for_maintenance;
         let progress = Progress {
             can_reorder,
@@ -233,19 +302,22 @@ impl Dispatcher {
         })
     }
 
-    /// Returns the queued nodes that wait for no Job, up to the first waiting node that cannot be overtaken. Waits for
-    /// the Jobs if no node can start.
+    /// Returns the queued nodes that need only a forecast, up to the first waiting node that cannot be overtaken. Waits
+    /// if there is none.
     fn candidates<'n>(
         &mut self,
         cx: &mut Context<'_>,
         nodes: &'n [NodeRun],
     ) -> Flow<Vec<&'n NodeRun>> {
         let mut queue: Vec<&NodeRun> = nodes.iter().filter(|node| node.phase.is_queued()).collect();
-        queue.sort_by_key(|node| node.phase != Phase::AwaitingJobs);
+        queue.sort_by_key(|node| {
+            let postponed_at = node.postponed_at.filter(|_| node.can_be_overtaken(cx));
+            (postponed_at, node.phase != Phase::AwaitingJobs)
+        });
 
         let mut candidates = Vec::new();
         for node in &queue {
-            if node.running_jobs(cx).is_empty() {
+            if node.running_jobs(cx).is_empty() && node.rest(cx).is_none() {
                 candidates.push(*node);
             } else if !node.can_be_overtaken(cx) {
                 break;
@@ -258,7 +330,9 @@ impl Dispatcher {
             self.abandon_attempt(cx);
             self.node.clone_from(&first.name);
             self.is_blocked = true;
-            self.timer.waits = first.running_jobs(cx);
+            self.timer.waits = first
+                .rest(cx)
+                .map_or_else(|| first.running_jobs(cx), WaitMessage::only);
             return Err(Pause::Pending);
         }
         Ok(candidates)
@@ -267,10 +341,11 @@ impl Dispatcher {
     /// Starts the plan's node, unless it must wait for Jobs.
     fn follow_plan(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun], plan: NodePlan) -> Flow {
         self.attempt = StartAttempt::Due(cx.now);
-        cx.check_claim(&plan.node)?;
-        let Some(node) = find_queued(nodes, &plan.node) else {
+        let Some(node) = find_queued(nodes, &plan.node).filter(|node| node.rest(cx).is_none())
+        else {
             return Err(Pause::Pending);
         };
+        node.obstacle = None;
 
         if !plan.jobs.is_empty() {
             // Without a pause, the forecast would repeat constantly if all nodes have Jobs or the watch lacks this Job.
@@ -281,7 +356,7 @@ impl Dispatcher {
         }
 
         node.start(cx, plan);
-        cordon_queue(cx, nodes);
+        cordons::cordon_queue(cx, nodes);
         Ok(())
     }
 }
@@ -292,118 +367,16 @@ fn find_queued<'n>(nodes: &'n mut [NodeRun], name: &str) -> Option<&'n mut NodeR
         .find(|node| node.name == name && node.phase.is_queued())
 }
 
-/// Only one node at a time is cordoned for its Jobs, because a cluster for CI has Jobs on all nodes.
-fn has_cordon_for_jobs(nodes: &[NodeRun]) -> bool {
-    nodes.iter().any(|node| node.phase == Phase::AwaitingJobs)
-}
-
-/// Frees the turn of a node that got a Job after its forecast.
-fn requeue_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
-    if has_cordon_for_jobs(nodes) {
-        return Ok(());
-    }
-
+/// Skips the queued nodes whose latest forecast has blocked them.
+fn skip_blocked_nodes(cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
     for node in nodes {
-        if node.yield_for_jobs(cx) {
-            // The next step knows which nodes remain in progress.
-            return Err(Pause::IDLE);
+        if node.phase.is_queued()
+            && !node.has_started_command()
+            && let Some(obstacle) = node.obstacle.take()
+        {
+            node.skip(cx, &obstacle);
         }
     }
-    Ok(())
-}
-
-/// Cordons the first queued node that waits for Jobs, so that no new Job arrives there. Without `--exec`, that also
-/// cordons the rest of the queue. Does nothing if a node is already cordoned for its Jobs.
-fn cordon_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
-    if has_cordon_for_jobs(nodes) {
-        return Ok(());
-    }
-
-    let with_jobs = nodes
-        .iter_mut()
-        .find(|node| node.phase == Phase::Queued && !node.running_jobs(cx).is_empty());
-    if let Some(node) = with_jobs {
-        health::await_healthy(cx)?;
-        node.cordon_for_jobs(cx);
-        cordon_queue(cx, nodes);
-        // A forecast that has already started counts on that node's capacity.
-        return Err(Pause::IDLE);
-    }
-    Ok(())
-}
-
-/// Without `--exec`, all nodes are cordoned first, so that no pod moves twice.
-fn cordon_queue(cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
-    if cx.has_exec() {
-        return;
-    }
-
-    for node in nodes {
-        if node.phase.is_queued() && !node.is_cordoned {
-            node.set_cordon(cx, true);
-        }
-    }
-}
-
-/// Stops the run for a replacement that has not become available within `--timeout`.
-fn check_overdue_replacements(cx: &mut Context<'_>) -> Flow {
-    let overdue = cx.replacements.awaited.iter().find_map(|awaited| {
-        let (node, waited) = awaited.finished.as_ref()?;
-        let is_overdue = cx.timeout.is_exceeded(*waited);
-        is_overdue.then(|| (format!("node {node}"), awaited.wait.to_string()))
-    });
-    let Some((subject, cause)) = overdue else {
-        return Ok(());
-    };
-
-    let stop = health::stop_for_defects(cx, &subject)
-        .unwrap_or_else(|| Stop::TimedOut(cx.timeout.message(&subject, &cause)));
-    Err(Pause::Stop(stop))
-}
-
-/// Waits until the nodes in progress allow another one to start.
-fn await_window(cx: &Context<'_>, nodes: &[NodeRun]) -> Flow {
-    let window = Window {
-        limit: cx.proposal.parallel,
-        in_progress: cx.in_progress.len(),
-        is_unproven: cx.has_exec() && !cx.has_proven_command,
-    };
-    // The check of `--until` must see the effects of all earlier drains.
-    let awaits_drain =
-        cx.options.until.is_some() && nodes.iter().any(|node| node.phase.is_draining());
-    // A node that is queued again keeps its turn.
-    let awaits_withdrawal = nodes
-        .iter()
-        .any(|node| matches!(node.phase, Phase::Withdrawing { .. }));
-    if !window.is_open() || awaits_drain || awaits_withdrawal {
-        return Err(Pause::IDLE);
-    }
-
-    match nodes.iter().find(|node| node.is_unhealthy(cx)) {
-        Some(node) => Err(Pause::waiting(format!(
-            "node {} is not healthy again yet",
-            node.name
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Waits for the replacements that do not seem to start normally, because the cause could affect any pod.
-fn await_failing_replacements(cx: &mut Context<'_>) -> Flow {
-    let waits: Vec<WaitMessage> = cx
-        .replacements
-        .awaited
-        .iter()
-        .filter(|awaited| awaited.is_failing)
-        .map(|awaited| awaited.wait.clone())
-        .collect();
-    if waits.is_empty() {
-        return Ok(());
-    }
-
-    // A broken node is the more likely cause.
-    health::await_healthy(cx)?;
-    Err(Pause::Waiting(waits))
 }
 
 /// Waits until the finished nodes are healthy, and then starts `--until` or the forecast.
@@ -445,7 +418,11 @@ fn await_until(cx: &Context<'_>, node: &str) -> Flow {
     }
 }
 
-fn await_verdict(cx: &mut Context<'_>, recheck: &mut Recheck) -> Flow<Verdict> {
+fn await_verdict(
+    cx: &mut Context<'_>,
+    nodes: &mut [NodeRun],
+    recheck: &mut Recheck,
+) -> Flow<Verdict> {
     let verdict = recheck.verdict(cx)?;
 
     // The forecast can lack a pod that a node in progress has evicted meanwhile.
@@ -460,5 +437,18 @@ fn await_verdict(cx: &mut Context<'_>, recheck: &mut Recheck) -> Flow<Verdict> {
 
     // A finished node can have failed during the forecast.
     health::await_healthy(cx)?;
+
+    if let Verdict::Drain(plan) = &verdict
+        && let Some(node) = find_queued(nodes, &plan.node)
+        && let Some(message) = node.check_foreign_cordon(cx, plan)
+    {
+        return Ok(Verdict::Delay(Delay {
+            node: plan.node.clone(),
+            message,
+            workloads: Vec::new(),
+            is_blocked: true,
+            cost: cx.elapsed(recheck.since),
+        }));
+    }
     Ok(verdict)
 }

@@ -7,6 +7,7 @@ mod steps;
 use std::collections::BTreeSet;
 
 use belay_core::eviction::Controller;
+use belay_decide::order::RecoveryWatch;
 use belay_forecast::{WorkloadId, label_matcher};
 
 use self::arrivals::Arrivals;
@@ -32,6 +33,8 @@ pub(super) struct Emptying {
     judged_pods: BTreeSet<String>,
     /// The forecast for the other pods.
     recheck: Option<Recheck>,
+    /// The forecast for the pods that cannot be evicted.
+    kept_pods_check: Option<Recheck>,
     departures: Departures,
     handovers: Handovers,
     evictions: Evictions,
@@ -48,7 +51,10 @@ pub(super) enum Emptied {
 }
 
 /// Returns the pods that a drain removes.
-fn evictable<'a>(cx: &Context<'_>, pods: impl Iterator<Item = &'a Pod>) -> Flow<Vec<&'a Pod>> {
+pub(super) fn evictable<'a>(
+    cx: &Context<'_>,
+    pods: impl Iterator<Item = &'a Pod>,
+) -> Flow<Vec<&'a Pod>> {
     let mut pods: Vec<&Pod> = pods
         .filter(|pod| {
             !pod.controller.is_skipped_by_drains()
@@ -79,12 +85,11 @@ impl Emptying {
         }
         self.judged_pods = plan.handovers.pods.keys().cloned().collect();
         self.plan = plan;
-        self.order_pre_pulls(cx);
+        self.order_pre_pulls(cx, &self.plan.handovers);
     }
 
-    fn order_pre_pulls(&self, cx: &mut Context<'_>) {
+    fn order_pre_pulls(&self, cx: &mut Context<'_>, handovers: &belay_forecast::Handovers) {
         let node = &self.plan.node;
-        let handovers = &self.plan.handovers;
         let handed_over: BTreeSet<WorkloadId> = handovers
             .planned
             .iter()
@@ -106,7 +111,7 @@ impl Emptying {
     /// for a late pod delays the node.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, record: &mut Record) -> Flow<Emptied> {
         self.await_writes(cx)?;
-        self.evictions.check_denials(cx)?;
+        self.evictions.await_lost_responses(cx)?;
         cx.await_watches()?;
         self.departures.update(cx, &self.plan.node);
 
@@ -122,6 +127,7 @@ impl Emptying {
 
         if self.departures.has_remaining_pods() {
             self.completion = None;
+            self.reconsider_kept_pods(cx);
             let waits = self.take_steps(cx, record)?;
             return Err(Pause::Waiting(waits));
         }
@@ -212,6 +218,33 @@ impl Emptying {
         Some(jobs)
     }
 
+    /// Returns whether the node does not get empty, while a handover is stalled or a moved workload is down.
+    pub(super) fn is_stuck(&self, cx: &Context<'_>) -> bool {
+        let has_outage = self.moved.iter().any(|workload| {
+            let outages = cx.cache.outages.get(workload);
+            cx.replacements
+                .awaited
+                .iter()
+                .any(|one| one.workload == *workload)
+                && outages.is_some_and(|outages| outages.is_ongoing())
+        });
+        let is_held = self.departures.has_waiting_pods()
+            || self.completion.is_some_and(|check| check.is_held(cx));
+        is_held && (has_outage || self.departures.is_stalled)
+    }
+
+    /// Stops waiting for the replacements of the workloads that `--accept` specifies, so that the next pod of each can
+    /// leave. Returns whether a pod was waiting for one.
+    pub(super) fn abandon_accepted_recoveries(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut accepted = std::mem::take(&mut self.departures.recovering);
+        accepted.retain(|workload| cx.options.consent.covers(workload));
+        for workload in &accepted {
+            cx.replacements.moved(workload, &self.plan.node).watch = RecoveryWatch::default();
+            cx.warn_about_recovery(&self.plan.node, workload);
+        }
+        !accepted.is_empty()
+    }
+
     pub(super) fn forget_handovers(&mut self) {
         self.handovers = Handovers::default();
     }
@@ -228,6 +261,9 @@ impl Emptying {
 
     /// Explains how to continue after a timeout.
     pub(super) fn advice(&self) -> Option<String> {
-        self.handovers.unfinished().map(handovers::advice)
+        let alternative = handovers::advice(self.handovers.unfinished()?);
+        Some(format!(
+            "If the replacement only needs more time, raise --timeout. {alternative}"
+        ))
     }
 }

@@ -9,10 +9,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
 use super::pause::{Flow, Pause};
-use super::requests::{Failure, Subject};
+use super::requests::Subject;
 use crate::event::{EventKind, WaitMessage};
 use crate::pod::Pod;
-use crate::protocol::{ErrorKind, Request};
+use crate::protocol::{ErrorKind, Request, RequestError};
 use crate::summary::InterruptedJob;
 
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
@@ -21,7 +21,7 @@ const CONCURRENT_REQUESTS: usize = 16;
 struct Denial {
     at: Timestamp,
     pod: String,
-    failure: Failure,
+    failure: RequestError,
 }
 
 impl Denial {
@@ -107,7 +107,7 @@ impl Evictions {
         self.allowed.insert(pod.uid().to_owned());
     }
 
-    fn record_denial(&mut self, cx: &mut Context<'_>, pod: &Pod, failure: Failure) {
+    fn record_denial(&mut self, cx: &mut Context<'_>, pod: &Pod, failure: RequestError) {
         // A request without a response can have evicted the pod.
         if failure.kind != ErrorKind::Unavailable {
             cx.evicted.remove(pod.uid());
@@ -121,13 +121,9 @@ impl Evictions {
         self.denials.insert(pod.uid().to_owned(), denial);
     }
 
-    /// Fails after a rejection. A request without a response can have evicted its pod, so the watch gets time to show that.
-    pub(super) fn check_denials(&self, cx: &Context<'_>) -> Flow {
+    /// A request without a response can have evicted its pod, so the watch gets time to show that.
+    pub(super) fn await_lost_responses(&self, cx: &Context<'_>) -> Flow {
         for denial in self.denials.values() {
-            if !denial.failure.is_transient {
-                return Err(denial.failure.clone().into());
-            }
-
             let may_have_evicted = denial.failure.kind == ErrorKind::Unavailable;
             if may_have_evicted && cx.elapsed(denial.at) < RETRY_INTERVAL {
                 let waits = self

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_decide::action::Action;
-use belay_decide::handover::plan::{Outlook, OutlookQuery, Plan};
+use belay_decide::handover::plan::Plan;
 use belay_decide::handover::{Workload, standalone};
 use belay_decide::policy::{Mode, Unsupported};
 use belay_decide::policy_status::trial::first_write;
@@ -13,15 +13,14 @@ use belay_forecast::{PlannedHandover, WorkloadId};
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
-use super::health;
 use super::pause::{Flow, Pause};
-use super::requests::{Failure, Freshness, RETRY_INTERVAL, Subject};
+use super::requests::{Freshness, RETRY_INTERVAL, Subject};
 use crate::event::EventKind;
 use crate::pod::{Pod, name_of};
-use crate::protocol::{ErrorKind, Reply, Request};
+use crate::protocol::{ErrorKind, Request, RequestError};
 
-/// How long the Events of a slow replacement are reused.
-const OUTLOOK_TTL: SignedDuration = SignedDuration::from_secs(10);
+/// The pause before a write that admission has rejected is repeated.
+const REJECTION_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 /// How long a handover waits for the watch to show its own write.
 const WATCH_DELAY: SignedDuration = SignedDuration::from_secs(5);
@@ -39,31 +38,19 @@ struct Handover {
     writes: Vec<(ObjectRef, EventKind)>,
     /// The UIDs of the pods that can be evicted now.
     replaced: Vec<String>,
-    outlook: Option<(Timestamp, Outlook)>,
-    /// The error of the previous attempt to detach a pod.
-    refused: Option<String>,
+    /// Why the previous attempt to detach a pod has failed, or was not possible.
+    obstacle: Option<String>,
     /// Since when no pod has an open hold or an available replacement.
     idle_since: Option<Timestamp>,
-    /// Another workload was down during the handover, or a finished node was unhealthy. That can explain a stall,
-    /// which then does not stop the run.
-    may_stall: bool,
 }
 
 /// Explains how to continue without the handover of a Deployment.
 pub(super) fn advice(workload: &WorkloadId) -> String {
     format!(
-        "Fix the cause, and run the command again. To evict the pod without a handover, add --skip-handover {} (or set \
+        "To evict the pod without a handover, add --skip-handover {} (or set \
          belay.dev/handover: \"Off\"), and accept its downtime at the prompt or with --accept restarts",
         workload.path()
     )
-}
-
-/// Returns the pause that stops the run for a failed handover.
-fn cannot_continue(workload: &WorkloadId, cause: &str) -> Pause {
-    Pause::failed(format!(
-        "the handover of {workload} cannot continue: {cause}. {}",
-        advice(workload)
-    ))
 }
 
 fn is_open(hold: &HoldView) -> bool {
@@ -98,6 +85,9 @@ impl Handovers {
     /// Returns what a pod's handover is waiting for, unless its next step follows at once.
     pub(super) fn describe(&self, pod: &Pod, now: Timestamp) -> Option<&str> {
         let handover = self.of(pod)?;
+        if let Some(obstacle) = &handover.obstacle {
+            return Some(obstacle);
+        }
         let hold = handover
             .holds
             .iter()
@@ -105,7 +95,7 @@ impl Handovers {
 
         match hold {
             None => Some("its Deployment is not known yet"),
-            Some(_) if !handover.writes.is_empty() => handover.refused.as_deref(),
+            Some(_) if !handover.writes.is_empty() => None,
             Some(hold) if is_open(hold) => Some(&hold.status.message),
             Some(_) => {
                 let idle_since = handover.idle_since?;
@@ -119,7 +109,7 @@ impl Handovers {
     pub(super) fn unfinished(&self) -> Option<&WorkloadId> {
         self.0
             .iter()
-            .find(|(_, handover)| handover.holds.iter().any(is_open))
+            .find(|(_, handover)| handover.obstacle.is_some() || handover.holds.iter().any(is_open))
             .map(|(workload, _)| workload)
     }
 
@@ -142,12 +132,9 @@ impl Handovers {
     /// Takes the next step for the workloads of the pods with these UIDs.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, running: &BTreeSet<String>) -> Flow {
         for (workload, handover) in &mut self.0 {
-            if cx.replacements.has_outage() || cx.unhealthy_since.is_some() {
-                handover.may_stall = true;
-            }
             if !handover.pods.is_disjoint(running) {
                 handover.advance(cx, workload)?;
-                handover.check_progress(workload, running, cx.now)?;
+                handover.restart_if_idle(running, cx.now);
             }
         }
         Ok(())
@@ -157,29 +144,23 @@ impl Handovers {
 impl Handover {
     fn advance(&mut self, cx: &mut Context<'_>, id: &WorkloadId) -> Flow {
         self.replaced.clear();
-        if !self.are_writes_settled(cx, id)? {
+        if !self.are_writes_settled(cx) {
             return Ok(());
         }
         self.writes.clear();
 
         let reconciled = cx
             .cache
-            .with_deployment(id, |workload| self.reconcile(cx, id, workload));
-        let Some(plan) = reconciled.transpose()? else {
-            // The garbage collector deletes the pods of a deleted Deployment.
-            return Ok(());
-        };
-        self.perform(cx, id, plan.sequences.into_iter().flatten())?;
-
-        match plan.needs_outlook {
-            Some(query) => self.read_outlook(cx, id, query),
-            None => Ok(()),
-        }
+            .with_deployment(id, |workload| self.reconcile(workload, cx.server_time()));
+        // The garbage collector deletes the pods of a deleted Deployment.
+        let plan = reconciled.unwrap_or_default();
+        self.perform(cx, plan.sequences.into_iter().flatten())
     }
 
     /// Returns whether each previous write is settled: the cache shows it, [`WATCH_DELAY`] has passed, or it has failed
-    /// and its retry is due. Fails if a write has failed with an error that is not transient.
-    fn are_writes_settled(&mut self, cx: &Context<'_>, id: &WorkloadId) -> Flow<bool> {
+    /// and its retry is due.
+    fn are_writes_settled(&mut self, cx: &Context<'_>) -> bool {
+        self.obstacle = None;
         let mut are_settled = true;
         for (pod, event) in &self.writes {
             let Some(response) = cx.requests.outcome(&Subject::PodWrite(pod.uid.clone())) else {
@@ -187,7 +168,7 @@ impl Handover {
             };
 
             let age = cx.elapsed(response.received_at);
-            let is_settled = match &response.result {
+            are_settled &= match &response.result {
                 Ok(_) => {
                     let should_be_detached = *event == EventKind::Detached;
                     let is_shown = cx
@@ -196,30 +177,16 @@ impl Handover {
                         .is_none_or(|pod| pod.view.is_detached() == should_be_detached);
                     (is_shown && age > SignedDuration::ZERO) || age >= WATCH_DELAY
                 }
-                Err(failure) if failure.is_transient => {
-                    // A recorded error can end the handover if it lasts. Other transient errors, such as a failed
-                    // authorization while the API server restarts, are no reason to give up.
-                    if failure.kind == ErrorKind::Unavailable {
-                        self.refused = Some(failure.first_line().to_owned());
-                    }
-                    age >= RETRY_INTERVAL
+                Err(failure) => {
+                    self.obstacle = Some(failure.first_line().to_owned());
+                    age >= REJECTION_INTERVAL || (failure.is_transient() && age >= RETRY_INTERVAL)
                 }
-                Err(failure) => return Err(cannot_continue(id, failure.first_line())),
             };
-            if !is_settled {
-                are_settled = false;
-            }
         }
-        Ok(are_settled)
+        are_settled
     }
 
-    fn reconcile(
-        &mut self,
-        cx: &Context<'_>,
-        id: &WorkloadId,
-        workload: &Workload<'_>,
-    ) -> Flow<Plan> {
-        let now = cx.server_time();
+    fn reconcile(&mut self, workload: &Workload<'_>, now: Timestamp) -> Plan {
         for pod in &workload.pods {
             let needs_hold = self.pods.contains(&*pod.uid)
                 && self
@@ -234,42 +201,20 @@ impl Handover {
 
         match standalone::check(workload) {
             // With zero replicas, the handover returns a detached pod to its ReplicaSet, which then deletes it.
-            Ok(()) | Err(standalone::Skip::Unsupported(Unsupported::ZeroReplicas)) => {}
-            Err(why) => return Err(cannot_continue(id, &why.to_string())),
+            Ok(()) | Err(standalone::Skip::Unsupported(Unsupported::ZeroReplicas)) => {
+                standalone::reconcile(workload, &mut self.holds, now)
+            }
+            Err(why) => {
+                self.obstacle = Some(format!("its handover cannot continue: {why}"));
+                Plan::default()
+            }
         }
-
-        let outlook = self
-            .outlook
-            .filter(|(read_at, _)| cx.elapsed(*read_at) < OUTLOOK_TTL)
-            .map(|(_, outlook)| outlook);
-        let refused = self.refused.take();
-        Ok(standalone::reconcile(
-            workload,
-            &mut self.holds,
-            outlook,
-            refused.as_deref(),
-            now,
-        ))
     }
 
     /// Sends the requests that detach or return pods, and records the holds' status and the pods that can be evicted.
-    /// Fails if a hold is no longer on track, unless the handover may stall.
-    fn perform(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: &WorkloadId,
-        actions: impl Iterator<Item = Action>,
-    ) -> Flow {
+    fn perform(&mut self, cx: &mut Context<'_>, actions: impl Iterator<Item = Action>) -> Flow {
         for action in actions {
             match action {
-                Action::UpdateHold { status, .. } if !standalone::is_on_track(&status) => {
-                    if !self.may_stall {
-                        health::await_healthy(cx)?;
-                        return Err(cannot_continue(id, &status.message));
-                    }
-                    self.replaced.clear();
-                    break;
-                }
                 Action::UpdateHold { hold, status } => {
                     if let Some(own) = self.holds.iter_mut().find(|own| own.uid == hold.uid) {
                         own.status = status;
@@ -290,34 +235,18 @@ impl Handover {
                 Action::EvictPod { pod, .. } => self.replaced.push(pod.uid),
                 Action::Event(_) => {}
                 other => {
-                    let cause = format!("Belay has a bug: a drain cannot perform {other:?}");
-                    return Err(cannot_continue(id, &cause));
+                    return Err(Pause::failed(format!(
+                        "Belay has a bug: a drain cannot perform {other:?}"
+                    )));
                 }
             }
         }
         Ok(())
     }
 
-    fn read_outlook(&mut self, cx: &mut Context<'_>, id: &WorkloadId, query: OutlookQuery) -> Flow {
-        let request = Request::GetOutlook {
-            workload: id.clone(),
-            query,
-            now: cx.server_time(),
-        };
-        let Reply::Outlook(outlook) = *cx.read(request, Freshness::Within(OUTLOOK_TTL / 2))? else {
-            return Err(Pause::wrong_reply());
-        };
-        self.outlook = Some((cx.now, outlook));
-        Ok(())
-    }
-
-    /// Fails if every running pod has lacked both an open hold and an available replacement for [`STALL_WAIT`].
-    fn check_progress(
-        &mut self,
-        id: &WorkloadId,
-        running: &BTreeSet<String>,
-        now: Timestamp,
-    ) -> Flow {
+    /// Starts again if every running pod has lacked both an open hold and an available replacement for [`STALL_WAIT`].
+    /// Its replacement has then failed, or another client has returned it.
+    fn restart_if_idle(&mut self, running: &BTreeSet<String>, now: Timestamp) {
         let held = self
             .holds
             .iter()
@@ -326,17 +255,15 @@ impl Handover {
         let is_active = held.chain(&self.replaced).any(|uid| running.contains(uid));
         if is_active {
             self.idle_since = None;
-            return Ok(());
+            return;
         }
 
         let idle_since = *self.idle_since.get_or_insert(now);
         if now.duration_since(idle_since) > STALL_WAIT {
-            return Err(cannot_continue(
-                id,
-                "its replacement is no longer available, or another client changed its pod",
-            ));
+            self.idle_since = None;
+            self.holds.clear();
+            self.pods.retain(|uid| running.contains(uid));
         }
-        Ok(())
     }
 }
 
@@ -369,7 +296,7 @@ pub(super) fn try_all(cx: &mut Context<'_>, node: &str, planned: &[PlannedHandov
 }
 
 /// Detaches a pod of the Deployment as a dry run, if the Deployment has one to detach. Returns the rejection, if any.
-fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<Failure>> {
+fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError>> {
     let trial = cx.cache.with_deployment(id, |workload| {
         first_write(
             workload,
@@ -397,7 +324,7 @@ fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<Failure>> {
         Err(failure) if matches!(failure.kind, ErrorKind::Conflict | ErrorKind::Unauthorized) => {
             Err(failure.into())
         }
-        // A transient error is not a rejection. If it lasts, the real write has its own time limit.
+        // A transient error is not a rejection. The real write waits for it to end.
         Ok(_) | Err(_) => Ok(None),
     }
 }

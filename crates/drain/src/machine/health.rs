@@ -105,7 +105,7 @@ pub(super) fn stop_for_defects(cx: &mut Context<'_>, subject: &str) -> Option<St
 /// Explains the cordon of nodes that have not become healthy.
 pub(super) fn advice(nodes: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     format!(
-        "Belay cordoned {}. After the repair, run the same command, which uncordons a healthy node",
+        "Belay cordoned {}. The next attempt uncordons a node that you have repaired",
         list_at_most(nodes, 10)
     )
 }

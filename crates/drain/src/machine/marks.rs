@@ -11,12 +11,12 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::pause::{Flow, Pause};
-use super::requests::{Failure, RETRY_INTERVAL, Response};
+use super::requests::{RETRY_INTERVAL, Response};
 use crate::claim::{Claimant, RENEWAL_INTERVAL};
 use crate::event::EventKind;
 use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN, Node, PROGRESS_ANNOTATION};
-use crate::progress::Record;
-use crate::protocol::ErrorKind;
+use crate::progress::{Record, Series};
+use crate::protocol::{ErrorKind, RequestError};
 
 /// Each change is written once, so that a run does not revert what another client does afterward.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -45,6 +45,8 @@ impl Changes {
 #[derive(Default)]
 pub(super) struct Marks {
     is_claimed: bool,
+    /// The node is not in progress, so its claim delays no other run.
+    is_idle: bool,
     record: Option<Record>,
     /// The UID of the Node that got the latest patch.
     uid: Option<String>,
@@ -57,7 +59,7 @@ pub(super) struct Marks {
     /// The latest patch has failed.
     has_failed: bool,
     /// The cause, if it is worth a message.
-    pub(super) failure: Option<Failure>,
+    pub(super) failure: Option<RequestError>,
     reported_cordon: Option<bool>,
 }
 
@@ -65,6 +67,11 @@ impl Marks {
     pub(super) fn set_claim(&mut self, is_claimed: bool) {
         self.is_claimed = is_claimed;
         self.outstanding.claim = Some(is_claimed);
+    }
+
+    /// The next renewal of the claim writes this.
+    pub(super) fn set_idle(&mut self, is_idle: bool) {
+        self.is_idle = is_idle;
     }
 
     pub(super) fn set_cordon(&mut self, is_cordoned: bool) {
@@ -98,6 +105,16 @@ impl Marks {
         if self.record.is_some() && self.uid != node.metadata.uid {
             self.outstanding.has_record = true;
         }
+    }
+
+    /// Returns whether the next patch only removes a record of this series, which cannot disturb another run.
+    pub(super) fn only_removes(&self, node: &Node, series: &Series) -> bool {
+        let removal = Changes {
+            has_record: true,
+            ..Changes::default()
+        };
+        let is_own = series.is_recorded_on(&node.metadata);
+        self.outstanding == removal && self.record.is_none() && !self.is_claimed && is_own
     }
 
     /// Drops the changes that are not sent yet.
@@ -145,7 +162,9 @@ impl Marks {
         // In a merge patch, `null` removes a key.
         let mut metadata = json!({"resourceVersion": node.metadata.resource_version});
         if self.is_claimed || changes.claim.is_some() {
-            let claim = self.is_claimed.then(|| claimant.annotation(now));
+            let claim = self
+                .is_claimed
+                .then(|| claimant.annotation(self.is_idle, now));
             metadata["annotations"][CLAIM_ANNOTATION] = json!(claim);
         }
         if changes.has_record {
@@ -193,7 +212,7 @@ impl Marks {
     }
 
     /// Makes the changes of a failed patch outstanding again. The next patch follows a new read of the Node.
-    fn retry(&mut self, changes: Changes, failure: &Failure, now: Timestamp) {
+    fn retry(&mut self, changes: Changes, failure: &RequestError, now: Timestamp) {
         self.outstanding = self.outstanding.or(changes);
         self.read_since = now;
         self.due_at = now;

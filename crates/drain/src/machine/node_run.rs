@@ -1,32 +1,31 @@
 //! The phases of one node.
 
+mod expiry;
 mod maintenance;
 mod withdrawal;
 
 use std::collections::BTreeMap;
 
 use belay_core::PodPhase;
-use jiff::SignedDuration;
+use belay_forecast::NodeSelection;
+use jiff::{SignedDuration, Timestamp};
 
 use self::withdrawal::Withdrawal;
 use super::context::Context;
 use super::departures::JobPods;
 use super::emptying::{Emptied, Emptying};
-use super::health;
 use super::node_return::NodeReturn;
 use super::pause::{Flow, Pause, Timer};
 use super::pre_pulls::NodeTest;
 use super::recheck::NodePlan;
+use super::requests::Freshness;
 use crate::consent;
 use crate::event::{Event, EventKind, WaitMessage};
 use crate::progress::{Record, Step};
-use crate::protocol::{Signal, Stop};
+use crate::protocol::{Request, Stop};
 
-/// How long a pod stays down for a node whose command cannot start.
+/// How long a pod stays down for a node that cannot be emptied, or whose command cannot start.
 const MAX_HOLD: SignedDuration = SignedDuration::from_mins(1);
-
-/// How long a run that stops tries to undo its changes. A restart of the API server can take minutes.
-pub(super) const UNDO_LIMIT: SignedDuration = SignedDuration::from_mins(10);
 
 /// A node normally passes through the phases up to `Finished` in this order, and skips `AwaitingJobs` if it has no
 /// Jobs. Without `--exec`, it is finished after `Draining`.
@@ -105,6 +104,12 @@ pub(super) struct NodeRun {
     pub(super) is_cordoned: bool,
     /// The pods that must finish before the node starts.
     jobs: JobPods,
+    /// Why the latest forecast has blocked the node.
+    pub(super) obstacle: Option<String>,
+    /// When the node has last moved to the end of the queue.
+    pub(super) postponed_at: Option<Timestamp>,
+    /// When the node's claim and cordon were written.
+    cordoned_at: Option<Timestamp>,
     emptying: Emptying,
     node_return: NodeReturn,
     test: NodeTest,
@@ -132,9 +137,12 @@ impl NodeRun {
             timer: Timer::start(cx.now),
             holder,
             execution,
-            is_cordoned: earlier.is_some() && cx.proposal.cordoned.contains(name),
+            is_cordoned: earlier.is_some() && cx.proposal.is_cordoned(name),
             record,
             jobs: JobPods::new(),
+            obstacle: None,
+            postponed_at: None,
+            cordoned_at: None,
             emptying: Emptying::default(),
             node_return: NodeReturn::default(),
             test: NodeTest::default(),
@@ -148,10 +156,14 @@ impl NodeRun {
             let next = match self.next_phase(cx) {
                 Ok(next) => next,
                 Err(pause) => {
-                    let Some(stop) = self.timer.note(pause).or_else(|| self.expiry(cx)) else {
+                    let next = match self.timer.note(pause) {
+                        Some(stop) => Some(self.fail(cx, stop)),
+                        None => self.expire(cx),
+                    };
+                    let Some(next) = next else {
                         break;
                     };
-                    self.fail(cx, stop)
+                    next
                 }
             };
             self.enter(cx, next);
@@ -186,13 +198,16 @@ impl NodeRun {
         if precedes_command && (cx.stop.is_some() || cx.nodes.is_deleted(&self.name)) {
             return Ok(self.withdraw(cx));
         }
+        if self.phase == Phase::Cordoning && cx.is_taken(&self.name) {
+            return Ok(self.yield_to_other_run(cx));
+        }
         if self.phase.is_in_progress() && !matches!(self.phase, Phase::Withdrawing { .. }) {
             cx.check_claim(&self.name)?;
         }
 
         match self.phase {
             Phase::Queued => self.stay_queued(cx),
-            Phase::AwaitingJobs => Err(Pause::Waiting(self.running_jobs(cx))),
+            Phase::AwaitingJobs => Err(self.queue_wait(cx)),
             Phase::Cordoning => self.await_cordon(cx),
             Phase::Draining | Phase::Drained => self.drain(cx),
             Phase::Executing => self.await_command(cx),
@@ -206,57 +221,6 @@ impl NodeRun {
             }
             Phase::Finished | Phase::Skipped | Phase::Deleted => Err(Pause::IDLE),
         }
-    }
-
-    /// Returns why a phase that is not complete must end.
-    fn expiry(&self, cx: &mut Context<'_>) -> Option<Stop> {
-        if !self.phase.is_in_progress() {
-            return None;
-        }
-
-        let elapsed = self.timer.elapsed(cx.now);
-        let is_aborted = cx.signal == Some(Signal::Abort);
-        if let Phase::Withdrawing { .. } = self.phase {
-            let must_end = is_aborted || elapsed >= UNDO_LIMIT;
-            return must_end.then(|| Stop::Failed(self.timer.cause()));
-        }
-
-        // These phases only complete a write, which a withdrawal would wait for too.
-        let is_recording = matches!(self.phase, Phase::Executed | Phase::Finishing);
-        if is_aborted || (cx.signal.is_some() && !is_recording) {
-            return Some(Stop::Interrupted);
-        }
-
-        cx.timeout.is_exceeded(elapsed).then(|| self.timed_out(cx))
-    }
-
-    fn timed_out(&self, cx: &mut Context<'_>) -> Stop {
-        let subject = format!("node {}", self.name);
-        if matches!(self.phase, Phase::Draining | Phase::Drained)
-            && let Some(stop) = health::stop_for_defects(cx, &subject)
-        {
-            return stop;
-        }
-
-        let advice = match self.phase {
-            Phase::Draining | Phase::Drained => self.emptying.advice(),
-            Phase::Executing => Some("Belay sent it SIGTERM, so check what it has done".to_owned()),
-            Phase::Verifying => {
-                cx.cordon_as_broken(&self.name);
-                let advice = health::advice([&self.name]);
-                Some(match self.node_return.advice() {
-                    Some(alternative) => format!("{advice}. {alternative}"),
-                    None => advice,
-                })
-            }
-            _ => None,
-        };
-
-        let message = cx.timeout.message(&subject, &self.timer.cause());
-        Stop::TimedOut(match advice {
-            Some(advice) => format!("{message}. {advice}"),
-            None => message,
-        })
     }
 
     /// Stops the run because of this node, and returns the node's next phase.
@@ -285,6 +249,7 @@ impl NodeRun {
             return Ok(Phase::Deleted);
         }
 
+        self.follow_foreign_cordon(cx);
         if cx.stop.is_none() && self.record.step == Step::Maintained {
             cx.await_watches()?;
             self.claim(cx);
@@ -301,27 +266,61 @@ impl NodeRun {
             return Ok(self.withdraw(cx));
         }
 
-        Err(Pause::Waiting(self.running_jobs(cx)))
+        Err(self.queue_wait(cx))
+    }
+
+    fn follow_foreign_cordon(&mut self, cx: &Context<'_>) {
+        let Some(node) = cx.nodes.get(&self.name) else {
+            return;
+        };
+        if self.record.keeps_cordon && !node.spec.unschedulable {
+            self.record.keeps_cordon = false;
+            self.is_cordoned = false;
+        } else if node.spec.unschedulable
+            && !self.is_cordoned
+            && !cx.proposal.is_cordoned(&self.name)
+        {
+            self.record.keeps_cordon = true;
+        }
+    }
+
+    /// Returns what a queued node waits for, apart from its turn.
+    fn queue_wait(&self, cx: &Context<'_>) -> Pause {
+        let jobs = self.running_jobs(cx);
+        match &self.obstacle {
+            Some(obstacle) if jobs.is_empty() => Pause::waiting(obstacle),
+            _ => Pause::Waiting(jobs),
+        }
     }
 
     /// Waits for the node's cordon. Without `--exec`, that includes the cordons of all queued nodes.
-    fn await_cordon(&self, cx: &mut Context<'_>) -> Flow<Phase> {
+    fn await_cordon(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         if cx.has_exec() {
             cx.save(&self.name, &self.record)?;
         } else {
             cx.await_all_marks()?;
         }
-        Ok(Phase::Draining)
+
+        // If two runs start nodes together, at least one of them sees the other's claim after it has written its own.
+        let since = *self.cordoned_at.get_or_insert(cx.now);
+        cx.read(Request::ListNodes, Freshness::Since(since))?;
+        Ok(match self.emptying.check_other_runs(cx)? {
+            Some(cause) => self.requeue(cx, &format!("another run has started a node: {cause}"))?,
+            None => Phase::Draining,
+        })
     }
 
     /// Removes the node's pods, and then starts its command if there is one. Queues the node again if a late pod cannot
-    /// leave, or if an evicted pod has waited too long for the command to start.
+    /// leave, or if an evicted pod has waited too long for the node.
     fn drain(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let is_held_too_long = cx
             .unhealthy_since
             .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
         if is_held_too_long && self.strands_pods(cx) {
             return self.requeue(cx, "its command cannot start, and an evicted pod needs it");
+        }
+        if self.is_stuck_too_long(cx) {
+            return self.requeue(cx, "it cannot be emptied, and an evicted pod needs it");
         }
 
         // A pod can also arrive while an empty node waits for its command.
@@ -405,8 +404,28 @@ impl NodeRun {
         self.occupy(cx);
         self.expect_stranded_pods(cx);
         self.jobs.clear();
+        self.obstacle = None;
+        self.cordoned_at = None;
         self.emptying = Emptying::new(cx, plan);
         self.enter(cx, Phase::Cordoning);
+        self.timer.since -= self.withdrawal.time_spent;
+    }
+
+    /// Returns why the node must not start, if another client's cordon would keep one of the plan's pods down.
+    pub(super) fn check_foreign_cordon(&self, cx: &Context<'_>, plan: &NodePlan) -> Option<String> {
+        if !self.record.keeps_cordon || !cx.has_exec() {
+            return None;
+        }
+
+        let pods = plan.handovers.pods.values();
+        let pinned = pods
+            .filter(|pod| pod.rules.is_pinned)
+            .map(|pod| &pod.workload);
+        let workload = pinned.chain(&plan.handovers.stranded).next()?;
+        Some(format!(
+            "another client has cordoned node {}, so {workload} could not return after its eviction. To continue, uncordon the node",
+            self.name
+        ))
     }
 
     /// Remembers the pods of the Jobs that the plan waits for.
@@ -457,7 +476,9 @@ impl NodeRun {
 
     pub(super) fn set_cordon(&mut self, cx: &mut Context<'_>, is_cordoned: bool) {
         self.is_cordoned = is_cordoned;
-        cx.marks(&self.name).set_cordon(is_cordoned);
+        if is_cordoned || !self.record.keeps_cordon {
+            cx.marks(&self.name).set_cordon(is_cordoned);
+        }
     }
 
     pub(super) fn store_record(&self, cx: &mut Context<'_>) {
@@ -468,10 +489,11 @@ impl NodeRun {
         self.execution != Execution::None
     }
 
-    /// Named nodes keep their order, and no kubelet may become newer than an API server.
+    /// Named nodes and `--until` keep their order, and no kubelet may become newer than an API server.
     pub(super) fn can_be_overtaken(&self, cx: &Context<'_>) -> bool {
         let control_plane = &cx.proposal.plan.forecast.schedule.control_plane_nodes;
-        cx.proposal.can_reorder
+        !matches!(cx.options.query.nodes, NodeSelection::Named(_))
+            && cx.options.until.is_none()
             && !control_plane.contains(&self.name)
             && !self.has_started_command()
     }

@@ -1,11 +1,14 @@
 //! How a part of the machine reports that it cannot advance in this step.
 
-use belay_core::wording::list_at_most;
+use belay_core::wording::counted;
 use belay_forecast::duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::event::WaitMessage;
 use crate::protocol::Stop;
+
+/// How many waits an error message lists.
+const MAX_CAUSES: usize = 3;
 
 /// `Ok` means that the caller can continue. The next step checks a paused condition again.
 pub(super) type Flow<T = ()> = Result<T, Pause>;
@@ -70,7 +73,10 @@ impl Timer {
         if self.waits.is_empty() {
             return "a request has not finished".to_owned();
         }
-        list_at_most(&self.waits, 3)
+        let shown = self.waits.iter().take(MAX_CAUSES).map(ToString::to_string);
+        let omitted = self.waits.len().saturating_sub(MAX_CAUSES);
+        let rest = (omitted > 0).then(|| format!("Omitted: {}", counted(omitted, "wait")));
+        shown.chain(rest).collect::<Vec<_>>().join(". ")
     }
 }
 
@@ -94,7 +100,7 @@ impl Timeout {
 
     pub(super) fn message(self, subject: &str, cause: &str) -> String {
         format!(
-            "{subject} exceeded --timeout ({}): {cause}",
+            "{subject} exceeded --timeout ({}). {cause}",
             duration(self.0)
         )
     }

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::wording::list_at_most;
 use belay_decide::order::recheck::{Acceptance, Concern, Reaction};
 use belay_forecast::{
-    Baseline, Course, Finding, FindingReason, Handovers, NodeSelection, Progress, Severity,
-    WorkloadId,
+    Baseline, Course, Finding, Handovers, NodeSelection, Progress, Severity, WorkloadId,
 };
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use jiff::{SignedDuration, Timestamp};
@@ -38,7 +37,7 @@ pub(super) struct Recheck {
 
 pub(super) enum Verdict {
     /// Nothing but the plan's Jobs delays its node.
-    Drain(NodePlan),
+    Drain(Box<NodePlan>),
     Delay(Delay),
 }
 
@@ -50,6 +49,8 @@ pub(super) struct NodePlan {
     pub(super) read_at: Timestamp,
     /// When the node's drain started. The forecast for a late pod does not change it.
     pub(super) started_at: Timestamp,
+    /// The other nodes that the forecast has taken as in progress.
+    pub(super) overlapping: Vec<String>,
     pub(super) handovers: Handovers,
     pub(super) applications: Vec<Vec<WorkloadId>>,
     pub(super) findings: Vec<Finding>,
@@ -60,6 +61,7 @@ pub(super) struct NodePlan {
 }
 
 /// Why a node cannot be drained now.
+#[derive(Clone)]
 pub(super) struct Delay {
     pub(super) node: String,
     pub(super) message: String,
@@ -95,7 +97,7 @@ pub(super) fn progress(cx: &Context<'_>) -> Progress {
     }
 
     Progress {
-        nodes: cx.in_progress.clone(),
+        nodes: [cx.in_progress.clone(), cx.nodes_of_other_runs()].concat(),
         missing_pods,
         can_reorder: false,
     }
@@ -120,7 +122,11 @@ impl Recheck {
             return Err(Pause::Pending);
         }
 
-        if let Some(message) = plan.forecast.schedule.delay {
+        if let Some(mut message) = plan.forecast.schedule.delay {
+            let others = list_at_most(cx.nodes_of_other_runs(), 3);
+            if !others.is_empty() {
+                message = format!("{message}, and another `belay drain` is working on {others}");
+            }
             return Ok(Verdict::Delay(Delay {
                 node: self.node.clone(),
                 message,
@@ -135,8 +141,9 @@ impl Recheck {
     }
 
     fn query(&self, cx: &Context<'_>) -> DrainQuery {
+        let is_in_progress = |name: &&String| self.progress.nodes.contains(name);
         let nodes = std::iter::once(&self.node)
-            .chain(&self.later_nodes)
+            .chain(self.later_nodes.iter().filter(|name| !is_in_progress(name)))
             .chain(&self.progress.nodes)
             .filter(|name| !cx.nodes.is_deleted(name))
             .cloned()
@@ -209,16 +216,17 @@ impl Recheck {
         } else if let Some(first) = obstacles.first() {
             self.describe(cx, &node, first, &obstacles)
         } else {
-            return Ok(Verdict::Drain(NodePlan {
+            return Ok(Verdict::Drain(Box::new(NodePlan {
                 node,
                 read_at: self.since,
                 started_at: cx.now,
+                overlapping: self.progress.nodes.clone(),
                 handovers: plan.forecast.handovers,
                 applications: plan.forecast.schedule.applications,
                 findings: plan.forecast.findings,
                 jobs,
                 warnings,
-            }));
+            })));
         };
 
         let workloads: Vec<WorkloadId> = obstacles
@@ -253,7 +261,11 @@ impl Recheck {
                 .as_ref()
                 .is_none_or(|late| late.contains(workload));
 
-            match concern(cx, plan, node, finding).reaction(self.is_alone) {
+            // No wait for another run avoids the harm of a rejected handover.
+            let is_alone =
+                self.is_alone || (!cx.has_written && handovers::is_rejected(cx, workload));
+
+            match concern(cx, plan, node, finding).reaction(is_alone) {
                 Reaction::AwaitJob if finding.nodes.iter().any(|name| name == node) => {
                     grouped.jobs.insert(workload.clone());
                 }
@@ -284,10 +296,15 @@ impl Recheck {
             );
         }
 
+        // Accepting a blocked drain would only move the wait.
+        let advice = if first.severity == Severity::Blocked {
+            format!("To see the fix, run `belay forecast {node} --evictor belay`")
+        } else {
+            format!("To accept that, add {}", consent::flags(all).join(" "))
+        };
         format!(
-            "the forecast before node {node} has a new finding: {}. {message} To accept that, add {}",
-            consent::list(all),
-            consent::flags(all).join(" ")
+            "the forecast before node {node} has a new finding: {}. {message} {advice}",
+            consent::list(all)
         )
     }
 }
@@ -316,7 +333,7 @@ fn concern(cx: &Context<'_>, plan: &DrainPlan, node: &str, finding: &Finding) ->
     };
     Concern {
         acceptance,
-        is_running_job: finding.reason == FindingReason::JobInterrupted,
+        is_running_job: finding.impact.can_finish,
         cancels_handover: has_handover(&cx.proposal.plan)
             && !has_handover(plan)
             && !handovers::is_rejected(cx, workload),

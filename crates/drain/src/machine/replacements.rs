@@ -115,6 +115,14 @@ impl Replacements {
         }
     }
 
+    /// Stops waiting for a workload's replacements.
+    pub(super) fn abandon(&mut self, workload: &WorkloadId) {
+        if let Some(moved) = self.workloads.get_mut(workload) {
+            moved.is_abandoned = true;
+        }
+        self.awaited.retain(|awaited| awaited.workload != *workload);
+    }
+
     /// Returns the nodes in progress that have lost pods of a workload.
     pub(super) fn origins(&self, workload: &WorkloadId) -> impl Iterator<Item = &String> {
         self.workloads

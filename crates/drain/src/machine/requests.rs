@@ -1,8 +1,5 @@
 //! Tracks the requests in flight and their latest responses, so that every step can simply ask for what it needs.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -11,17 +8,13 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::pause::{Flow, Pause};
 use crate::protocol::{
-    Action, CommandFlag, ErrorKind, PrePullRequest, Reply, Request, RequestError, RequestId,
+    Action, CommandFlag, PrePullRequest, Reply, Request, RequestError, RequestId,
 };
 
 pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
 
 /// How long a response is retained after a step has last asked for it.
 const RETENTION: SignedDuration = SignedDuration::from_secs(30);
-
-/// How long 401 and 403 responses are retried. A restarted API server sends them until it has read the RBAC objects
-/// (kubernetes/kubernetes#121635).
-const DENIALS_TOLERATED_FOR: SignedDuration = SignedDuration::from_mins(1);
 
 /// What a request is about. Each subject has at most one request in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +28,7 @@ pub(super) enum Subject {
     Services,
     Attachments,
     Claim(String, String),
-    /// A read about a workload. The three reads can share a subject, because they apply to different kinds.
+    /// A read about a workload. The two reads can share a subject, because they apply to different kinds.
     Workload(WorkloadId),
     Trial(WorkloadId),
     /// The Events of the pod with this UID.
@@ -67,9 +60,9 @@ impl Subject {
             Request::GetVolumeName { namespace, claim } => {
                 Self::Claim(namespace.clone(), claim.clone())
             }
-            Request::GetDaemonSet(workload)
-            | Request::GetOutlook { workload, .. }
-            | Request::GetJobFailure(workload) => Self::Workload(workload.clone()),
+            Request::GetDaemonSet(workload) | Request::GetJobFailure(workload) => {
+                Self::Workload(workload.clone())
+            }
             Request::GetSandbox(pod) => Self::Sandbox(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
@@ -105,7 +98,7 @@ pub(super) enum Freshness {
 pub(super) struct Response {
     pub(super) sent_at: Timestamp,
     pub(super) received_at: Timestamp,
-    pub(super) result: Result<Rc<Reply>, Failure>,
+    pub(super) result: Result<Rc<Reply>, RequestError>,
 }
 
 impl Response {
@@ -117,46 +110,13 @@ impl Response {
     }
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Failure {
-    pub(super) kind: ErrorKind,
-    pub(super) message: String,
-    /// The request can succeed later. The permissions were checked before the run.
-    pub(super) is_transient: bool,
-}
-
-impl Failure {
-    /// Omits the diff of the pod that the API server appends to some rejections.
-    pub(super) fn first_line(&self) -> &str {
-        self.message.lines().next().unwrap_or_default()
-    }
-}
-
-impl From<Failure> for Pause {
-    fn from(failure: Failure) -> Self {
-        if failure.is_transient {
-            Self::waiting(failure.message)
+impl From<RequestError> for Pause {
+    fn from(error: RequestError) -> Self {
+        if error.is_transient() {
+            Self::waiting(error.message)
         } else {
-            Self::failed(failure.message)
+            Self::failed(error.message)
         }
-    }
-}
-
-/// The first and the latest of consecutive 401 and 403 responses.
-#[derive(Default)]
-struct AuthFailures(Option<(Timestamp, Timestamp)>);
-
-impl AuthFailures {
-    /// Records a denial, and returns whether it is retried. A denial after a long gap starts a new series.
-    fn tolerates(&mut self, now: Timestamp) -> bool {
-        let first = match self.0 {
-            Some((first, latest)) if now.duration_since(latest) < DENIALS_TOLERATED_FOR / 4 => {
-                first
-            }
-            _ => now,
-        };
-        self.0 = Some((first, now));
-        now.duration_since(first) < DENIALS_TOLERATED_FOR
     }
 }
 
@@ -174,7 +134,6 @@ pub(super) struct Requests {
     /// Each request in flight, and when it was sent.
     in_flight: BTreeMap<RequestId, (Request, Timestamp)>,
     sent: u64,
-    auth_failures: AuthFailures,
     actions: Vec<Action>,
 }
 
@@ -213,13 +172,10 @@ impl Requests {
         now: Timestamp,
     ) -> Option<(Request, Response)> {
         let (request, sent_at) = self.in_flight.remove(&id)?;
-        let result = result
-            .map(Rc::new)
-            .map_err(|error| self.classify(error, now));
         let response = Response {
             sent_at,
             received_at: now,
-            result,
+            result: result.map(Rc::new),
         };
 
         let exchange = Exchange {
@@ -229,24 +185,6 @@ impl Requests {
         };
         self.exchanges.insert(Subject::of(&request), exchange);
         Some((request, response))
-    }
-
-    /// Decides whether a failed request is worth a retry.
-    fn classify(&mut self, error: RequestError, now: Timestamp) -> Failure {
-        let is_transient = match error.kind {
-            ErrorKind::Conflict
-            | ErrorKind::Gone
-            | ErrorKind::Unavailable
-            | ErrorKind::Denied
-            | ErrorKind::Held => true,
-            ErrorKind::Unauthorized => self.auth_failures.tolerates(now),
-            ErrorKind::Rejected => false,
-        };
-        Failure {
-            kind: error.kind,
-            message: error.message,
-            is_transient,
-        }
     }
 
     pub(super) fn is_in_flight(&self, subject: &Subject) -> bool {
@@ -272,7 +210,7 @@ impl Requests {
         request: Request,
         freshness: Freshness,
         now: Timestamp,
-    ) -> Flow<Result<Rc<Reply>, Failure>> {
+    ) -> Flow<Result<Rc<Reply>, RequestError>> {
         let exchange = self.exchanges.entry(Subject::of(&request)).or_default();
         exchange.used_at = now;
         let fresh = exchange

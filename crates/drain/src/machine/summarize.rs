@@ -3,11 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use belay_forecast::WorkloadId;
-use belay_inspect::drain_plan::DrainPlan;
+use belay_core::wording::list_at_most;
+use belay_forecast::{NodeSelection, WorkloadId};
+use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use jiff::Timestamp;
 
 use super::context::Context;
+use super::emptying::evictable;
 use super::health;
 use super::node_run::{NodeRun, Phase};
 use super::pause::{Flow, Pause};
@@ -27,6 +29,11 @@ pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
         cx.summary.jobs[index].failed = has_failed;
     }
 
+    let is_named = matches!(cx.options.query.nodes, NodeSelection::Named(_));
+    if !cx.has_exec() && !is_named && cx.has_written {
+        find_joined_nodes(cx, since)?;
+    }
+
     // A run that has not stopped has just passed this check.
     if cx.stop.is_some() {
         let unhealthy: BTreeSet<String> = health::defects(cx)?
@@ -37,6 +44,49 @@ pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
             .collect();
         cx.summary.unhealthy = Vec::from_iter(unhealthy);
     }
+    Ok(())
+}
+
+/// Reports the nodes with evictable pods that have joined the selection, because the user can be about to delete all
+/// selected nodes.
+fn find_joined_nodes(cx: &mut Context<'_>, since: Timestamp) -> Flow {
+    cx.await_watches()?;
+    let proposal = cx.proposal;
+    let mut changed = Vec::new();
+    for node in cx.nodes.iter() {
+        let name = node.name();
+        let before = proposal.nodes.get(name);
+        let is_planned = proposal.plan.nodes.iter().any(|planned| planned == name);
+        if is_planned || before.is_some_and(|before| before.labels() == node.labels()) {
+            continue;
+        }
+        if !evictable(cx, cx.cache.pods_on(name).map(AsRef::as_ref))?.is_empty() {
+            changed.push(name.to_owned());
+        }
+    }
+    if changed.is_empty() {
+        return Ok(());
+    }
+
+    let request = Request::Forecast {
+        node: String::new(),
+        query: DrainQuery {
+            parallel: None,
+            ..cx.options.query.clone()
+        },
+    };
+    let Reply::Plan(plan) = &*cx.read(request, Freshness::Since(since))? else {
+        return Err(Pause::wrong_reply());
+    };
+    changed.retain(|name| plan.nodes.contains(name) && !proposal.blocked.contains_key(name));
+
+    if !changed.is_empty() {
+        cx.warn_about_run(format!(
+            "these nodes have joined the selection, and were not drained: {}. Before you delete them, run the same command",
+            list_at_most(&changed, 10)
+        ));
+    }
+    cx.summary.joined = changed;
     Ok(())
 }
 
@@ -59,7 +109,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
 
     let broken = cx.broken.iter();
     let finished_earlier = broken.filter(|name| cx.proposal.finished.contains(name));
-    for name in finished_earlier.chain(&cx.proposal.blocked) {
+    for name in finished_earlier.chain(cx.proposal.blocked.keys()) {
         if cx.nodes.is_cordoned(name) {
             summary.cordoned.push(name.clone());
         }

@@ -34,20 +34,18 @@ impl Proposal {
         }
         for job in self.awaited_jobs() {
             let message = format!(
-                "Belay waits up to --timeout for {} before it drains {}; to interrupt it instead, add --accept {}",
+                "Belay waits up to --timeout for {} before it drains {}; to evict the running pod instead, add {}",
                 job.workload,
                 list_at_most(&job.nodes, 3),
-                consent::argument(&job.workload)
+                consent::interrupting_flag(&job.workload)
             );
             reporter.emit(&Event::new(EventKind::Warning, None).with(message));
         }
 
         self.show_earlier_run(reporter);
 
-        for node in &self.blocked {
-            let event =
-                Event::new(EventKind::NodeSkipped, Some(node)).with("it is blocked or unreachable");
-            reporter.emit(&event);
+        for (node, cause) in &self.blocked {
+            reporter.emit(&Event::new(EventKind::NodeSkipped, Some(node)).with(cause));
         }
     }
 
@@ -66,7 +64,7 @@ impl Proposal {
         }
 
         for (node, record) in self.unfinished() {
-            if self.cordoned.contains(node) && !record.stranded.is_empty() {
+            if self.is_cordoned(node) && !record.stranded.is_empty() {
                 let message = format!(
                     "the evicted pods of {} are down until this node returns",
                     list_at_most(&record.stranded, 5)
@@ -226,7 +224,7 @@ impl Proposal {
             let saved = duration(seconds - faster);
             page.paragraph(
                 0,
-                &format!("--parallel {parallel} is as safe, and saves about {saved}."),
+                &format!("--parallel {parallel} is equally safe, and saves about {saved}."),
             );
         }
     }
@@ -236,7 +234,12 @@ impl HumanReadable for Proposal {
     fn write(&self, page: &mut Page) {
         let plan = &self.plan;
         if plan.nodes.is_empty() {
-            page.paragraph(0, "No node remains to be drained.");
+            let text = if self.blocked.is_empty() {
+                "No node remains to be drained."
+            } else {
+                "Each remaining node is blocked or unreachable."
+            };
+            page.paragraph(0, text);
             return;
         }
 

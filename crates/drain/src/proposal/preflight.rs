@@ -13,9 +13,7 @@ use super::{Mode, Proposal};
 use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::reporter::Reporter;
-use crate::{api, claim, command, consent, permissions, planning};
-
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+use crate::{api, claim, command, permissions, planning};
 
 /// Fails if a command cannot start. A dry run returns warnings instead, because it often runs on another machine.
 fn check_commands(commands: [(&str, Option<&str>); 2], mode: Mode) -> anyhow::Result<Vec<String>> {
@@ -32,40 +30,18 @@ fn check_commands(commands: [(&str, Option<&str>); 2], mode: Mode) -> anyhow::Re
 }
 
 impl Proposal {
-    /// Reads the cluster and forecasts the drains. While starting pods can explain an unaccepted finding, and no other
-    /// finding prevents the run, it forecasts again until `--timeout` expires. A dry run does not wait.
-    pub async fn new(
-        client: &Client,
-        options: &Options,
-        mode: Mode,
-        reporter: &Reporter,
-    ) -> anyhow::Result<Self> {
+    /// Reads the cluster and forecasts the drains.
+    pub async fn new(client: &Client, options: &Options, mode: Mode) -> anyhow::Result<Self> {
         let commands = [
             ("--exec", options.exec.as_deref()),
             ("--until", options.until.as_deref()),
         ];
         let command_warnings = check_commands(commands, mode)?;
 
-        let timeout_seconds = options.query.timeout_seconds;
-        let started = Instant::now();
-        let mut last_message = String::new();
-        loop {
-            let mut proposal = Box::pin(Self::read(client, options)).await?;
-            let findings = proposal.transient_obstacles(mode);
-            let has_timed_out =
-                timeout_seconds > 0 && started.elapsed().as_secs() >= timeout_seconds;
-            if findings.is_empty() || mode == Mode::DryRun || has_timed_out {
-                proposal.plan.warnings.extend(command_warnings);
-                return Ok(proposal);
-            }
-
-            let message = format!("starting pods may end {}", consent::list(&findings));
-            if message != last_message {
-                reporter.emit(&Event::new(EventKind::Waiting, None).with(&message));
-                last_message = message;
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
+        let mut proposal = Box::pin(Self::read(client, options)).await?;
+        proposal.defer_transient_findings(mode);
+        proposal.plan.warnings.extend(command_warnings);
+        Ok(proposal)
     }
 
     /// Proposes a run for the cluster's current state.
@@ -74,18 +50,49 @@ impl Proposal {
             .await
             .context("cannot read the cluster")?;
 
+        // Without the optional permission, the user must specify the kind of an idle CronJob.
+        let cron_jobs = if options.consent.workloads.is_empty() {
+            Vec::new()
+        } else {
+            api::list_cron_jobs(client).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot list the CronJobs");
+                Vec::new()
+            })
+        };
+
         let discovery = Documents::new(client);
         let forecast = async |query| {
             let line = ProgressLine::on_stderr("Reading the cluster");
             Box::pin(planning::plan(&discovery, options, query, &line.progress)).await
         };
-        Self::build(options.clone(), &nodes, Clock::wall(), &forecast).await
+        Self::build(
+            options.clone(),
+            &nodes,
+            &cron_jobs,
+            Clock::wall(),
+            &forecast,
+        )
+        .await
     }
 
     /// Checks that the user has every permission, and that no other run is draining one of the nodes.
     pub async fn check(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<()> {
         permissions::check(client, self.options.exec.is_some()).await?;
         self.check_claims_are_abandoned(client, reporter).await
+    }
+
+    /// Returns whether the planned nodes are unchanged, and warns if not. A prompt can wait for hours.
+    pub async fn is_current(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<bool> {
+        let nodes = api::list_nodes(client)
+            .await
+            .context("cannot read the cluster")?;
+        let Some(node) = self.changed_node(&nodes) else {
+            return Ok(true);
+        };
+
+        let message = "the node has changed since the forecast, so Belay forecasts again";
+        reporter.emit(&Event::new(EventKind::Warning, Some(node)).with(message));
+        Ok(false)
     }
 
     /// Fails if a claim on a selected node changes, because only an active run renews its claims.

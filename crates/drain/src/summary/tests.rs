@@ -61,7 +61,6 @@ Time without a ready pod
 Finished 1 of 2 nodes.
 34 workloads moved, and always had a ready pod.
 Remaining: n2
-To continue, run the same command.
 ";
     let words = |text: &str| {
         text.lines()

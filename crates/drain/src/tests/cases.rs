@@ -6,6 +6,8 @@ mod consent;
 mod evictions;
 mod guards;
 mod maintenance;
+mod other_actors;
+mod passing_trouble;
 mod pre_pulls;
 mod resumption;
 mod stops;

@@ -21,6 +21,7 @@ pub(super) struct Flags {
     pub(super) timeout: Seconds,
     pub(super) accept: Vec<Name>,
     pub(super) fail_on: Severity,
+    pub(super) force: bool,
     pub(super) until: bool,
     pub(super) skip_blocked: bool,
     pub(super) skip_pre_pull: bool,
@@ -39,6 +40,7 @@ impl Default for Flags {
             timeout: 300,
             accept: Vec::new(),
             fail_on: Severity::DataLoss,
+            force: false,
             until: false,
             skip_blocked: false,
             skip_pre_pull: false,
@@ -113,7 +115,7 @@ impl Flags {
         let consent = AcceptFlags {
             fail_on: self.fail_on,
             restarts: self.accepts_restarts(),
-            unmanaged_pods: false,
+            unmanaged_pods: self.force,
             workloads: workloads.map(ToString::to_string).collect(),
         };
 

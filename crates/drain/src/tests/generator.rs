@@ -79,9 +79,23 @@ fn can_succeed(scenario: &Scenario) -> bool {
         return false;
     }
 
+    // On so few nodes, a new quorum has its majority on one of them.
+    let grows = |fault: &Fault| matches!(fault, Fault::Scale { replicas: 3.., .. });
+    if cluster::workers(&scenario.nodes).len() < 3
+        && may_need_restart
+        && faults(scenario).any(grows)
+    {
+        return false;
+    }
+
+    // Without a record, `--accept` for a Job that has completed meanwhile looks like a mistyped name.
+    let crashes = faults(scenario).any(|fault| matches!(fault, Fault::Crash | Fault::Abort));
+    let may_lack_records = crashes || scenario.flags.exec.is_none();
+    if may_lack_records && scenario.flags.accepts("backup") && !has_only_passing_trouble(scenario) {
+        return false;
+    }
+
     match scenario.flags.exec {
-        // Without a record, `--accept` for a Job that has completed meanwhile looks like a mistyped name.
-        None if scenario.flags.accepts("backup") => has_only_passing_trouble(scenario),
         Some(Maintenance::DeleteNode {
             successor_after: FOREVER,
         }) => false,
@@ -132,7 +146,11 @@ fn duration(fault: &Fault) -> Option<Seconds> {
         }
         | Fault::DeleteNode(_)
         | Fault::PatchNode { .. } => FOREVER,
-        Fault::Crash | Fault::Interrupt | Fault::Abort | Fault::FailCommand(_) => return None,
+        Fault::Crash
+        | Fault::Interrupt
+        | Fault::Abort
+        | Fault::FailCommand(_)
+        | Fault::KillCommand(_) => return None,
         _ => 0,
     })
 }

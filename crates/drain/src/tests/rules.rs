@@ -109,14 +109,15 @@ struct Attempt {
     passed: BTreeSet<String>,
     /// The nodes that another client had cordoned when their turn came.
     kept_cordons: BTreeSet<String>,
-    /// It has ended without a summary.
-    has_crashed: bool,
+    /// It has crashed, or has ended while no Node existed that could keep its record.
+    may_lose_records: bool,
     /// When it has detached each pod, by UID.
     detached: BTreeMap<String, Seconds>,
     /// A node has failed or was deleted, or can be cordoned for a Job.
     has_lost_capacity: bool,
-    /// The ready pods of applications that it has evicted, and that have not been ready since, by name.
-    disrupted: BTreeMap<String, Rc<Workload>>,
+    /// The ready pods of applications that it has evicted, and that have not been ready since, by name. Each has
+    /// its workload, and how many pods that had.
+    disrupted: BTreeMap<String, (Rc<Workload>, usize)>,
 }
 
 #[derive(Default)]
@@ -156,8 +157,13 @@ fn is_known_to_serve(pod: &ModelPod, now: Seconds) -> bool {
 
 impl Referee {
     /// `skipped` has the nodes that `--skip-blocked` omits from the start.
-    pub(super) fn start_attempt(&mut self, flags: &Flags, skipped: &[String], model: &Model) {
-        if flags.restart || self.selected.is_empty() || self.has_hidden_completion(model) {
+    pub(super) fn start_attempt(
+        &mut self,
+        flags: &Flags,
+        skipped: &BTreeMap<String, String>,
+        model: &Model,
+    ) {
+        if flags.restart || self.selected.is_empty() || self.has_lost_records(model) {
             let names = model.nodes.iter().map(|node| node.name.clone());
             self.selected = names
                 .filter(|name| flags.nodes.is_empty() || flags.nodes.contains(&name.as_str()))
@@ -181,7 +187,7 @@ impl Referee {
         self.attempt = Attempt {
             started_at: model.now,
             latest_event_at: model.now,
-            passed: skipped.iter().cloned().collect(),
+            passed: skipped.keys().cloned().collect(),
             ..Attempt::default()
         };
         self.is_running = true;
@@ -191,9 +197,9 @@ impl Referee {
         }
     }
 
-    /// Returns whether a crash has hidden the success of a run that had removed its records. The same command then
-    /// starts another maintenance.
-    fn has_hidden_completion(&self, model: &Model) -> bool {
+    /// Returns whether the records of a run that got through all nodes are lost. The same command then starts another
+    /// maintenance.
+    fn has_lost_records(&self, model: &Model) -> bool {
         let has_records = model
             .nodes
             .iter()
@@ -202,7 +208,7 @@ impl Referee {
             .selected
             .iter()
             .filter(|name| model.node(name).is_some());
-        self.attempt.has_crashed && !has_records && existing.all(|name| self.has_passed(name))
+        self.attempt.may_lose_records && !has_records && existing.all(|name| self.has_passed(name))
     }
 
     fn has_passed(&self, node: &str) -> bool {
@@ -213,13 +219,23 @@ impl Referee {
                 .is_some_and(|update| update.is_finished)
     }
 
-    pub(super) fn end_attempt(&mut self) {
+    pub(super) fn end_attempt(&mut self, model: &Model) {
+        let is_old =
+            |node: &ModelNode| node.created_at < 0 || model.now - node.created_at <= NOTICE;
+        self.attempt.may_lose_records |=
+            self.flags.deletes_nodes() && model.nodes.iter().all(is_old);
         self.is_running = false;
     }
 
     /// Returns whether the machine has had enough time for a write that became due at this time.
     fn is_overdue(&self, due_at: Seconds, model: &Model) -> bool {
         model.now - due_at.max(self.disturbed_at) > REACTION
+    }
+
+    /// The machine can act in the same second.
+    pub(super) fn note_fault(&mut self, model: &Model) {
+        self.follow_traffic(model);
+        self.follow_applications(model);
     }
 
     pub(super) fn note_disturbance(&mut self, time: Seconds) {
@@ -300,7 +316,10 @@ impl Referee {
     ) -> anyhow::Result<()> {
         self.check_foreign_cordon_remains(node, patch, model)?;
         let is_cordon = patch["spec"]["unschedulable"] == true && !node.is_cordoned;
-        if is_cordon && !self.updates.contains_key(&node.name) {
+        // A write is repeated until it succeeds. The evictions and the command have their own checks.
+        let is_delayed =
+            self.disturbed_at > self.attempt.started_at && model.now - self.disturbed_at <= NOTICE;
+        if is_cordon && !is_delayed && !self.updates.contains_key(&node.name) {
             self.check_updates_are_healthy(&format!("{} starts", node.name), model)?;
             self.check_control_plane_is_complete(node, model)?;
         }

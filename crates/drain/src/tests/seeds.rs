@@ -14,24 +14,22 @@ const FIXED_SEEDS: Range<u64> = 0..140;
 
 /// Seeds with rare situations.
 const RARE_SEEDS: &[u64] = &[
-    173,   // A control plane node gets a successor.
-    208,   // An agent fails after the uncordon, in the third attempt.
-    319,   // A pre-pull fails.
-    898,   // A node in progress evicts a pod during the next node's forecast.
-    1158,  // A stop follows a pinned pod's eviction.
-    1959,  // A held command lets a pinned pod return.
-    3942,  // The last node is deleted with its record before a replacement is ready.
-    6827,  // A broken node is repaired.
-    6926,  // A run continues after `--skip-blocked`.
-    7422,  // A node is cordoned for its Job during the next node's forecast.
-    12683, // A StatefulSet grows during its node's drain.
-    26862, // The only other member is starting, and lacks its image.
-    36462, // The reboot of a failed command ends when the next command starts.
-    36929, // A pre-pull pod is deleted before it shows its error.
-    44434, // A node reboots again before it has reported its boot ID.
-    48589, // Another client has cordoned the broken node.
-    57200, // A scale-up makes up for a replacement that crashes.
-    71545, // The forecast includes the wait for a member that finds no node.
+    173,     // A control plane node gets a successor.
+    201,     // A pre-pull fails.
+    238,     // An update breaks the network.
+    448,     // A finished node fails.
+    450,     // A Job ends during a handover.
+    594,     // A broken node is repaired.
+    1094,    // The command deletes every Node that has a record.
+    1614,    // A stop follows a pinned pod's eviction.
+    2398,    // An agent fails after the uncordon.
+    2519,    // A wait that a stall ends does not queue its node again.
+    2632,    // Another run claims the node first.
+    3115,    // A rollout leaves the last pod without a planned handover.
+    20291,   // A held command lets a pinned pod return.
+    34526,   // A scale-down leaves a single member during the drain.
+    40284,   // The only target of a pre-pull is cordoned for a moment.
+    311_057, // Another node moves a handover's replacement, so the handover starts again.
 ];
 
 /// Something that at least one fixed seed must reach.
@@ -166,6 +164,18 @@ const SITUATIONS: &[Situation] = &[
         lines: &["fault: StopApiServer", "exit with 0"],
     },
     Situation {
+        name: "packets are lost",
+        lines: &["fault: DropPackets", "the watches restart", "exit with 0"],
+    },
+    Situation {
+        name: "a login expires",
+        lines: &["Waiting*Unauthorized", "exit with 0"],
+    },
+    Situation {
+        name: "another run delays a node",
+        lines: &["Waiting*another `belay drain`", "exit with 0"],
+    },
+    Situation {
         name: "a crashed run continues",
         lines: &["NodeFinished", "exit with 137", "exit with 0"],
     },
@@ -214,6 +224,7 @@ fn check(seeds: impl Iterator<Item = u64>) -> Vec<&'static str> {
             if violations.is_empty() {
                 print(seed, &report);
             }
+            println!("seed {seed} violates a rule: {violation}");
             violations.push(format!("BELAY_DRAIN_SEED={seed}: {violation}"));
         }
     }

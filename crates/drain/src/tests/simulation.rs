@@ -20,6 +20,7 @@ use super::model::{Model, ModelNode, timestamp};
 use super::rules::Referee;
 use super::scenario::{Scenario, Seconds};
 use super::trace::Trace;
+use crate::claim::Claim;
 use crate::event::WaitMessage;
 use crate::machine::Machine;
 use crate::proposal::{Mode, Proposal};
@@ -34,7 +35,7 @@ const TIME_LIMIT: Seconds = 4 * 3600;
 /// A machine that needs more steps in one second repeats a request without a pause.
 const STEPS_PER_SECOND: usize = 200;
 
-/// The time between two attempts, and between two forecasts before an attempt.
+/// The time between two attempts.
 const PAUSE: Seconds = 5;
 
 pub(super) struct Report {
@@ -115,7 +116,7 @@ impl Simulation {
         for flags in &scenario.reruns {
             match self.exit_codes.last() {
                 Some(0) => break,
-                Some(4) => self.wait(scenario.pause_after_refusal)?,
+                Some(1 | 4) => self.wait(scenario.pause_after_refusal)?,
                 // Immediate attempts could all meet the same fault.
                 Some(5) if self.exit_codes.ends_with(&[5, 5]) => {
                     self.wait(scenario.pause_after_refusal.max(PAUSE))?;
@@ -134,7 +135,7 @@ impl Simulation {
 
     fn attempt(&mut self) -> anyhow::Result<()> {
         let name = format!("attempt {}", self.exit_codes.len() + 1);
-        let Some(proposal) = self.propose()? else {
+        let Some(proposal) = self.propose() else {
             return Ok(());
         };
         for warning in &proposal.plan.warnings {
@@ -142,6 +143,12 @@ impl Simulation {
         }
         if !proposal.claims.is_empty() {
             self.wait(claim::ABANDONED_AFTER.as_secs() as Seconds)?;
+            let read = |name: &String| Claim::read(&self.model.node(name)?.object().metadata);
+            let mut claims = proposal.claims.iter();
+            if let Some((node, _)) = claims.find(|(node, old)| read(node).as_ref() != Some(old)) {
+                self.exit(1, &claim::taken(node));
+                return Ok(());
+            }
         }
 
         self.model.log(format!(
@@ -162,42 +169,30 @@ impl Simulation {
     }
 
     /// Does what `belay drain --yes` does before its first write. Returns `None` if it exits.
-    fn propose(&mut self) -> anyhow::Result<Option<Proposal>> {
-        let deadline = self.model.now + self.flags.timeout;
-        loop {
-            let proposal = match self.build_proposal() {
-                Ok(proposal) => proposal,
-                Err(error) => {
-                    self.exit(1, &error.to_string());
-                    return Ok(None);
-                }
-            };
-
-            let obstacles = proposal.options.consent.obstacles(&proposal.plan.forecast);
-            if obstacles.is_empty() {
-                return Ok(Some(proposal));
+    fn propose(&mut self) -> Option<Proposal> {
+        let mut proposal = match self.build_proposal() {
+            Ok(proposal) => proposal,
+            Err(error) => {
+                self.exit(1, &error.to_string());
+                return None;
             }
-            let findings = consent::list(&obstacles);
-            if proposal.transient_obstacles(Mode::Unattended).is_empty()
-                || self.model.now >= deadline
-            {
-                self.exit(
-                    4,
-                    &format!("{findings}; add {}", consent::flags(&obstacles).join(" ")),
-                );
-                return Ok(None);
-            }
+        };
+        proposal.defer_transient_findings(Mode::Unattended);
 
-            self.model.log(format!("starting pods may end {findings}"));
-            self.wait(PAUSE)?;
+        let obstacles = proposal.options.consent.obstacles(&proposal.plan.forecast);
+        if obstacles.is_empty() {
+            return Some(proposal);
         }
+        let flags = consent::flags(&obstacles).join(" ");
+        self.exit(4, &format!("{}; add {flags}", consent::list(&obstacles)));
+        None
     }
 
     fn build_proposal(&self) -> anyhow::Result<Proposal> {
         let nodes: Vec<_> = self.model.nodes.iter().map(ModelNode::object).collect();
         let now = timestamp(self.model.now);
         let forecast = async |query| self.model.forecast(&query);
-        Proposal::build(self.flags.options(), &nodes, now, &forecast)
+        Proposal::build(self.flags.options(), &nodes, &[], now, &forecast)
             .now_or_never()
             .unwrap()
     }
@@ -252,7 +247,11 @@ impl Simulation {
                 self.model.log(format!("belay: {event}"));
                 self.referee.check_event(&event, &self.model)?;
             }
-            Action::ShowWaits { node, waits } => {
+            Action::RestartWatches => {
+                self.model.log("the watches restart");
+                self.network.restart_watches(self.model.now);
+            }
+            Action::ShowWaits { node, waits, .. } => {
                 let shown = self.waits.entry(node.clone()).or_default();
                 for wait in waits.iter().filter(|wait| !shown.contains(wait)) {
                     self.model.log(format!("belay: {node} Waiting: {wait}"));
@@ -286,7 +285,7 @@ impl Simulation {
         self.waits.clear();
         self.network.disconnect();
         self.commands.kill();
-        self.referee.end_attempt();
+        self.referee.end_attempt(&self.model);
     }
 }
 

@@ -154,6 +154,7 @@ impl FindingDraft<'_> {
         Impact {
             course: self.course(),
             awaits_node: self.outage.is_none() && self.awaits_node(),
+            can_finish: self.can_finish(),
             is_immediate: occurrences.is_immediate,
             grace_seconds: occurrences.grace_seconds(),
             total_seconds: occurrences.total_seconds,
@@ -164,6 +165,14 @@ impl FindingDraft<'_> {
                 severity,
                 occurrences.longest_downtime(),
             )
+        }
+    }
+
+    fn can_finish(&self) -> bool {
+        match self.reason {
+            FindingReason::JobInterrupted => true,
+            FindingReason::UnmanagedPod => self.pods().all(|pod| self.inventory.can_finish(pod)),
+            _ => false,
         }
     }
 

@@ -17,6 +17,8 @@ pub struct Impact {
     pub total_seconds: u64,
     /// The outage lasts until a drained node returns, so a longer maintenance lengthens it.
     pub awaits_node: bool,
+    /// The finding is the loss of pods that end by themselves.
+    pub can_finish: bool,
     pub fold: Fold,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,

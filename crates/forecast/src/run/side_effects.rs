@@ -70,7 +70,7 @@ impl Run<'_> {
         }
 
         let is_job_over = is_drain && self.has_finished_in_hold(pod, cause);
-        if is_real && self.is_running_job(pod) && !is_job_over {
+        if is_real && inventory.is_running_job(pod) && !is_job_over {
             // The Job can finish during earlier drains, or while its eviction is denied.
             self.report(
                 pod,
@@ -84,12 +84,6 @@ impl Run<'_> {
             let is_blocking = waits_until_empty && cause != Cause::Forced;
             self.report_tolerated_cordon(pod, node, is_blocking);
         }
-    }
-
-    pub(super) fn is_running_job(&self, pod: PodIndex) -> bool {
-        let inventory = self.inventory;
-        let is_job = inventory.controller(pod) == Controller::Job || inventory.is_task(pod);
-        is_job && !inventory.pod(pod).is_pending
     }
 
     /// A busy hold lets the job finish, unless the pod is deleted before the hold ends.

@@ -118,9 +118,7 @@ impl Run<'_> {
             if self.awaits_load_balancers(node) {
                 steps.retain(|(pod, step)| *step != Step::Evict || !self.is_pinned(*pod));
             }
-            let is_idle = steps
-                .iter()
-                .all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_)));
+            let is_idle = steps.iter().all(|(_, step)| matches!(step, Step::Wait(_)));
             if is_idle {
                 return true;
             }
@@ -152,7 +150,7 @@ impl Run<'_> {
                 set_phase(self, DeparturePhase::Detached);
                 self.denied.set(pod, Denial::handover_until(u64::MAX));
             }
-            Step::Evict if self.is_running_job(pod) && self.busy_hold(pod).is_none() => {
+            Step::Evict if self.inventory.can_finish(pod) && self.busy_hold(pod).is_none() => {
                 set_phase(self, DeparturePhase::Requested);
                 self.await_job(pod);
             }
@@ -166,7 +164,7 @@ impl Run<'_> {
                 }
                 set_phase(self, DeparturePhase::Requested);
             }
-            Step::Wait(_) | Step::Stop(_) => {}
+            Step::Wait(_) => {}
         }
     }
 

@@ -68,7 +68,7 @@ fn members_leave_one_at_a_time() {
         (
             "no capacity",
             Cluster::new(1).workload(PARALLEL, "web", &[1, 1]),
-            vec![0, 30],
+            vec![0, 90],
             vec![NoReplicaLeft],
         ),
         (

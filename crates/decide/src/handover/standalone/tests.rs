@@ -11,13 +11,7 @@ fn drained() -> Scene {
 fn step(scene: &mut Scene, second: i64) {
     scene.now = after(second);
     for _ in 0..3 {
-        let plan = reconcile(
-            &scene.workload(),
-            &mut scene.holds.clone(),
-            Some(Outlook::default()),
-            None,
-            scene.now,
-        );
+        let plan = reconcile(&scene.workload(), &mut scene.holds.clone(), scene.now);
         scene.apply(plan);
     }
 }
@@ -53,18 +47,14 @@ fn pod_is_evicted_only_if_its_replacement_becomes_available() {
         step(&mut scene, 0);
         scene.add_pod("new");
         step(&mut scene, 1);
-        assert!(
-            is_on_track(&scene.holds[0].status)
-                && scene.pods[0].is_detached()
-                && !scene.pods[0].terminating
-        );
+        assert!(scene.pods[0].is_detached() && !scene.pods[0].terminating);
         scene.named("new").ready_since = is_ready.then(|| after(2));
         scene.named("new").problem = (!is_ready).then(|| "CrashLoopBackOff".into());
         step(&mut scene, 30);
         step(&mut scene, 90);
         assert_eq!(
             (
-                is_on_track(&scene.holds[0].status),
+                scene.holds[0].status.phase.is_released(),
                 scene.pods[0].terminating
             ),
             (is_ready, is_ready)

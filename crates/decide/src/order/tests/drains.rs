@@ -187,7 +187,6 @@ impl World {
                     assert!(!pods[other].rules.is_pinned, "a pinned pod is awaited");
                 }
                 Step::Wait(_) => {}
-                Step::Stop(harm) => panic!("the drain stopped for {harm:?}"),
             }
         }
         !pods.is_empty()

@@ -10,6 +10,12 @@ use crate::protocol::{ErrorKind, Observation, Reply, Request, Stop};
 /// The API server truncates its time to seconds, so a smaller difference shows no skew.
 const CLOCK_PRECISION: SignedDuration = SignedDuration::from_secs(2);
 
+/// A request for a Node that fails after this long has met a dead connection, and not a busy API server.
+const SILENCE: SignedDuration = SignedDuration::from_secs(5);
+
+/// An overloaded API server can time out repeatedly, and must not get a list of all pods each time.
+const LIST_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+
 impl Context<'_> {
     pub(in crate::machine) fn observe(&mut self, observation: Observation) {
         match observation {
@@ -17,9 +23,10 @@ impl Context<'_> {
             Observation::ReplicaSets(change) => self.cache.update_index(change),
             Observation::Deployments(change) => self.cache.update_index(change),
             Observation::StatefulSets(change) => self.cache.update_stateful_sets(change),
-            Observation::WatchProblem(problem) => self.watch_problem = problem,
+            Observation::Watches(state) => self.watches = state,
             Observation::Response(id, result) => {
                 if let Some((request, response)) = self.requests.receive(id, result, self.now) {
+                    self.observe_connection(&request, &response);
                     self.observe_nodes(&request, &response);
                 }
             }
@@ -31,11 +38,36 @@ impl Context<'_> {
         }
     }
 
+    /// Distrusts the watches while packets are lost, because they report no error for that.
+    fn observe_connection(&mut self, request: &Request, response: &Response) {
+        if !matches!(
+            request,
+            Request::ListNodes | Request::GetNode(_) | Request::PatchNode { .. }
+        ) {
+            return;
+        }
+
+        match &response.result {
+            Ok(_)
+                if self.is_disconnected && self.elapsed(self.cache.listed_at) >= LIST_INTERVAL =>
+            {
+                self.is_disconnected = false;
+                self.cache.needs_list.set(true);
+            }
+            Err(error) if error.kind == ErrorKind::Unavailable => {
+                self.is_disconnected |= self.elapsed(response.sent_at) >= SILENCE;
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+
     /// Updates the known nodes from any response that includes one, and records the result of a patch.
     fn observe_nodes(&mut self, request: &Request, response: &Response) {
         match (request, response.result.as_deref()) {
             (_, Ok(Reply::Nodes(nodes))) => {
                 self.nodes.update_all(nodes, response.sent_at, self.now);
+                self.claimant
+                    .observe(self.nodes.iter(), response.sent_at, self.now);
             }
             (
                 Request::GetNode(name) | Request::PatchNode { node: name, .. },

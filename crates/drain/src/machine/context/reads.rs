@@ -6,6 +6,7 @@ use std::rc::Rc;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Context;
+use crate::claim::RENEWAL_INTERVAL;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::{Freshness, Subject};
 use crate::pod::Pod;
@@ -29,6 +30,16 @@ impl Context<'_> {
     pub(in crate::machine) fn refresh_nodes(&mut self) -> Flow {
         self.read(Request::ListNodes, Freshness::Within(NODES_MAX_AGE))?;
         Ok(())
+    }
+
+    /// Lists the nodes repeatedly while that alone shows when the connection returns, or another run's node is finished.
+    pub(in crate::machine) fn poll_nodes(&mut self) {
+        let has_other_run = self.nodes.iter().any(|node| self.claimant.is_taken(node));
+        if self.is_disconnected || has_other_run {
+            let freshness = Freshness::Polled(self.started_at, RENEWAL_INTERVAL);
+            // Whoever needs the nodes reports a failure.
+            let _ = self.read(Request::ListNodes, freshness);
+        }
     }
 
     /// Reads a node, unless any request has shown it since this time.

@@ -75,11 +75,20 @@ impl Context<'_> {
 
     /// Fails if another run has claimed the node. This process can have been suspended meanwhile.
     pub(in crate::machine) fn check_claim(&self, name: &str) -> Flow {
-        let node = self.nodes.get(name);
-        if node.is_some_and(|node| self.claimant.is_taken(node)) {
+        if self.is_taken(name) {
             return Err(Pause::failed(claim::taken(name)));
         }
         Ok(())
+    }
+
+    /// Fails if the same command is running twice, because the second run would repeat each maintenance.
+    pub(in crate::machine) fn check_twin(&self) -> Flow {
+        match self.nodes.iter().find(|node| self.claimant.has_twin(node)) {
+            Some(node) if self.queued.iter().any(|name| name == node.name()) => {
+                Err(Pause::failed(claim::taken(node.name())))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Sends the patches that are due. [`CONCURRENT_PATCHES`] only delays those of nodes that are not in progress. A
@@ -89,6 +98,7 @@ impl Context<'_> {
             if let Some(node) = self.nodes.get(name) {
                 marks.restore_record(node);
             }
+            marks.set_idle(!self.in_progress.contains(name));
         }
 
         let mut active_requests = self
@@ -114,7 +124,7 @@ impl Context<'_> {
                 }
                 active_requests += 1;
             } else if let Some(node) = self.nodes.get(name)
-                && !self.claimant.is_taken(node)
+                && (!self.claimant.is_taken(node) || marks.only_removes(node, &self.series))
             {
                 let request = Request::PatchNode {
                     node: name.clone(),

@@ -32,6 +32,7 @@ pub(super) fn has_progressed(
     if before.node != current.node
         || before.progress.nodes != current.progress.nodes
         || before.is_alone != current.is_alone
+        || before.progress.can_reorder != current.progress.can_reorder
     {
         return true;
     }

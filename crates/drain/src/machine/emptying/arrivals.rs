@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use belay_forecast::WorkloadId;
+use belay_decide::view::STALL_WAIT;
+use belay_forecast::{Progress, WorkloadId};
 
 use super::{Emptying, evictable};
 use crate::machine::context::Context;
@@ -76,10 +77,7 @@ impl Emptying {
         recheck.late_workloads = Some(workloads);
 
         match recheck.verdict(cx)? {
-            Verdict::Drain(plan) => {
-                let started_at = self.plan.started_at;
-                self.set_plan(cx, NodePlan { started_at, ..plan });
-            }
+            Verdict::Drain(plan) => self.replace_plan(cx, *plan),
             Verdict::Delay(delay) => return Ok(Some(delay.message)),
         }
 
@@ -87,6 +85,67 @@ impl Emptying {
         self.judged_pods.retain(|name| names.contains(name));
         self.recheck = None;
         Ok(None)
+    }
+
+    /// Repeats the forecast if another run has started a node since. Returns why this node must then wait.
+    pub(in crate::machine) fn check_other_runs(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Flow<Option<String>> {
+        let others = cx.nodes_of_other_runs();
+        if self.recheck.is_none()
+            && others
+                .iter()
+                .all(|node| self.plan.overlapping.contains(node))
+        {
+            return Ok(None);
+        }
+
+        let recheck = self.recheck.get_or_insert_with(|| {
+            let pods = self.plan.handovers.pods.values();
+            let workloads = pods.map(|pod| pod.workload.clone()).collect();
+            late_recheck(cx, &self.plan.node, &workloads)
+        });
+        let verdict = recheck.verdict(cx)?;
+        self.recheck = None;
+        match verdict {
+            Verdict::Drain(plan) => self.replace_plan(cx, *plan),
+            Verdict::Delay(delay) => return Ok(Some(delay.message)),
+        }
+        Ok(None)
+    }
+
+    /// Repeats the forecast every minute while a pod cannot be evicted. A rollout or a scale-down can have made it the
+    /// last one, and the plan then has no way to move it.
+    pub(super) fn reconsider_kept_pods(&mut self, cx: &mut Context<'_>) {
+        let workloads = self.departures.kept_workloads(&self.evictions);
+        if workloads.is_empty() || cx.elapsed(self.plan.started_at) < STALL_WAIT {
+            self.kept_pods_check = None;
+            return;
+        }
+
+        // The node has started, so the rules for the overlap of nodes no longer apply.
+        let check = self.kept_pods_check.get_or_insert_with(|| Recheck {
+            progress: Progress::default(),
+            is_alone: true,
+            ..late_recheck(cx, &self.plan.node, &workloads)
+        });
+        check.late_workloads = Some(workloads);
+
+        // The drain continues meanwhile, also if the forecast fails.
+        let Ok(verdict) = check.verdict(cx) else {
+            return;
+        };
+        check.since = cx.now + STALL_WAIT;
+        if let Verdict::Drain(plan) = verdict {
+            self.departures.update_rules(cx, &plan);
+            self.order_pre_pulls(cx, &plan.handovers);
+        }
+    }
+
+    fn replace_plan(&mut self, cx: &mut Context<'_>, plan: NodePlan) {
+        let started_at = self.plan.started_at;
+        self.set_plan(cx, NodePlan { started_at, ..plan });
     }
 
     /// Adds the pods as departures. Their volumes are recorded first, because a later attempt could not find them after

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use belay_core::wording::list_at_most;
-use belay_decide::view::STALL_WAIT;
+use belay_decide::view::{MAX_PENDING, STALL_WAIT};
 use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
 
@@ -30,6 +30,15 @@ pub(super) enum Completion {
 }
 
 impl Completion {
+    /// Returns whether the current check waits for more than a usual detachment of volumes.
+    pub(super) fn is_held(self, cx: &Context<'_>) -> bool {
+        match self {
+            Self::Volumes(since) => cx.elapsed(since) >= MAX_PENDING,
+            Self::LiveList(_) => true,
+            Self::Confirmed => false,
+        }
+    }
+
     /// Waits until the volumes are detached, and a live list shows no pod to remove. Fails if the node was uncordoned.
     /// `returned` are the replacements that ignore the cordon.
     pub(super) fn advance(
@@ -93,7 +102,7 @@ fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Times
     attachments.retain(|attachment| !used.contains(volume_name(attachment)));
 
     // Without `--exec`, no record shows which volumes belong to the pods that an earlier attempt has evicted.
-    let may_continue = !cx.has_exec() && cx.proposal.cordoned.contains(node);
+    let may_continue = !cx.has_exec() && cx.proposal.is_cordoned(node);
     // A leaked attachment never goes away, and must not cause a timeout.
     let awaits_all = may_continue
         && cx.elapsed(cx.started_at) < STALL_WAIT
@@ -148,7 +157,7 @@ fn check_cordon(cx: &Context<'_>, name: &str) -> Flow {
     Ok(())
 }
 
-/// Warns about the replacements that ignore the cordon. Fails if `--exec` would cause an outage that the user
+/// Warns about the replacements that ignore the cordon. Waits while `--exec` would cause an outage that the user
 /// has not accepted.
 fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Pod>]) -> Flow {
     for pod in returned.iter().filter(|pod| pod.is_serving()) {
@@ -159,7 +168,7 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
             .any(|other| other.is_ready() && !other.is_on(&plan.node));
         if cx.has_exec() && !has_sibling && !is_outage_accepted(cx, plan, pod) {
             let path = workload.path();
-            return Err(Pause::failed(format!(
+            return Err(Pause::waiting(format!(
                 "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready \
                  pod. Remove the toleration, or accept the outage with --skip-handover {path} --accept {path}",
                 pod.name()

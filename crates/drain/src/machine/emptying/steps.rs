@@ -48,7 +48,9 @@ impl Emptying {
         let decisions = self
             .departures
             .decide(cx, &self.plan, &self.handovers, &self.evictions);
-        let mut grouped = self.group_decisions(cx, &decisions)?;
+        // A stall can need a new list first.
+        cx.await_watches()?;
+        let mut grouped = self.group_decisions(cx, &decisions);
 
         let mut waits = grouped.causes;
         let is_pinned = |decision: &PodDecision| decision.is_pinned;
@@ -64,12 +66,12 @@ impl Emptying {
         Ok(waits)
     }
 
-    /// Separates the due evictions from the waits, and adds the new handovers. Fails if a decision stops the drain.
+    /// Separates the due evictions from the waits, and adds the new handovers.
     fn group_decisions<'d>(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
         decisions: &'d [PodDecision],
-    ) -> Flow<GroupedDecisions<'d>> {
+    ) -> GroupedDecisions<'d> {
         let awaits_images = decisions
             .iter()
             .any(|decision| awaited_images(cx, decision).is_some());
@@ -114,18 +116,9 @@ impl Emptying {
                         _ => grouped.causes.push(description),
                     }
                 }
-                Step::Stop(harm) => {
-                    // A broken node is the more likely cause.
-                    health::await_healthy(cx)?;
-                    return Err(Pause::failed(format!(
-                        "{}, so pod {} was not evicted. Fix the cause, and run the command again",
-                        describe_harm(cx, &decision.workload, harm),
-                        pod.name()
-                    )));
-                }
             }
         }
-        Ok(grouped)
+        grouped
     }
 
     /// Returns whether the pod is not detached, and the plan has no node for a replacement in its workload. An early
@@ -186,7 +179,7 @@ impl Emptying {
         let message = match wait {
             order::PodWait::Termination if pod.finalizers.is_empty() => "terminating".to_owned(),
             order::PodWait::Termination => format!(
-                "terminating, with the finalizers {}",
+                "terminating, with the finalizers {}. To continue without it, add --skip-wait-for-delete-timeout 60",
                 pod.finalizers.join(", ")
             ),
             order::PodWait::Completion if pod.has_succeeded => {

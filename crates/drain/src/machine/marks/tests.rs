@@ -17,11 +17,7 @@ fn writes_record(marks: &mut Marks, node: &Node) -> bool {
         return false;
     }
 
-    let claimant = Claimant {
-        run: "1".to_owned(),
-        command: "c".to_owned(),
-        abandoned: Claims::new(),
-    };
+    let claimant = Claimant::new("1".to_owned(), "c".to_owned(), Claims::new());
     let patch = marks.start_patch(node, &claimant, NOW);
     let reply = Reply::Node(Some(Box::new(node.clone())));
     marks.finish_patch(&Response {

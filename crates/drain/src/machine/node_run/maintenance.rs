@@ -102,6 +102,14 @@ impl NodeRun {
     pub(super) fn record_success(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         cx.save(&self.name, &self.record)?;
         cx.emit(EventKind::ExecFinished, &self.name);
+        if cx
+            .nodes
+            .get(&self.name)
+            .is_some_and(|node| !node.spec.unschedulable)
+        {
+            let message = "the node was uncordoned during --exec, so pods can have started there";
+            cx.warn(&self.name, message.to_owned());
+        }
 
         if cx.nodes.is_deleted(&self.name) {
             Ok(self.end_maintenance(cx))
@@ -117,7 +125,10 @@ impl NodeRun {
         self.node_return
             .await_kubelet(cx, &self.name, residents, self.timer.since)?;
 
-        if !self.record.cordoned_as_broken {
+        if self.record.keeps_cordon {
+            let message = "another client cordoned the node during the run, so it remains cordoned";
+            cx.warn(&self.name, message.to_owned());
+        } else if !self.record.cordoned_as_broken {
             self.set_cordon(cx, false);
         }
         Ok(Phase::Verifying)

@@ -1,8 +1,8 @@
 //! Undoes what a run has done to a node that it cannot finish now.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
-use super::{ClaimHolder, NodeRun, Phase};
+use super::{ClaimHolder, MAX_HOLD, NodeRun, Phase};
 use crate::event::{Event, EventKind, WaitMessage};
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
@@ -10,14 +10,20 @@ use crate::machine::requests::Freshness;
 use crate::progress::Step;
 use crate::protocol::{ErrorKind, Request, Stop};
 
-/// Each start can evict pods again and has new time limits, so a node must not start endlessly.
-const MAX_REQUEUES: u32 = 3;
+/// With less time left, another drain could only time out.
+const SHORTEST_DRAIN: SignedDuration = SignedDuration::from_secs(15);
 
 #[derive(Default)]
 pub(super) struct Withdrawal {
     /// Since when no write to a pod is in flight, so that a list shows every detached pod.
     settled_at: Option<Timestamp>,
-    requeues: u32,
+    /// Since when the drain has kept an evicted pod down without getting ahead.
+    stuck_since: Option<Timestamp>,
+    requeues: i32,
+    /// The time of the node's earlier drains. `--timeout` limits all of them together.
+    pub(super) time_spent: SignedDuration,
+    /// The earliest time for the next drain.
+    retry_at: Timestamp,
     /// The node has given up its turn for a Job. It does so once, because Jobs that ignore the cordon can keep arriving.
     has_yielded: bool,
 }
@@ -25,7 +31,8 @@ pub(super) struct Withdrawal {
 impl NodeRun {
     /// Returns whether only the cordon keeps an evicted pod down. After the start of its command, a node may be broken.
     pub(super) fn strands_pods(&self, cx: &Context<'_>) -> bool {
-        if !cx.has_exec() || !self.is_cordoned || self.has_started_command() {
+        let has_own_cordon = self.is_cordoned && !self.record.keeps_cordon;
+        if !cx.has_exec() || !has_own_cordon || self.has_started_command() {
             return false;
         }
 
@@ -35,6 +42,20 @@ impl NodeRun {
             .iter()
             .flat_map(|workload| cx.cache.active_pods(workload));
         !self.record.stranded.is_empty() || replacements.any(|pod| pod.view.unschedulable)
+    }
+
+    /// Returns whether the drain has been stuck for [`MAX_HOLD`], while an evicted pod needs the node.
+    pub(super) fn is_stuck_too_long(&mut self, cx: &Context<'_>) -> bool {
+        if cx.await_watches().is_err() {
+            return false;
+        }
+
+        let is_stuck = self.emptying.is_stuck(cx) && self.strands_pods(cx);
+        let since = &mut self.withdrawal.stuck_since;
+        *since = is_stuck.then(|| since.unwrap_or(cx.now));
+        since.is_some_and(|since| {
+            cx.elapsed(since) >= MAX_HOLD && cx.cache.is_listed_since(since + MAX_HOLD)
+        })
     }
 
     /// Returns whether the stop must also return the pods that a crashed attempt has detached. A run that is refused or
@@ -52,7 +73,7 @@ impl NodeRun {
 
     /// Returns whether the run has cordoned a node that was schedulable, and that no command has modified.
     fn can_revert_cordon(&self, cx: &Context<'_>) -> bool {
-        let is_cordoned_by_user = cx.proposal.cordoned.contains(&self.name)
+        let is_cordoned_by_user = cx.proposal.is_cordoned(&self.name)
             && !cx.proposal.unfinished().contains_key(&self.name);
         self.is_cordoned && !is_cordoned_by_user && !self.has_started_command()
     }
@@ -73,19 +94,49 @@ impl NodeRun {
         self.start_withdrawal(cx, false)
     }
 
-    /// Lets a node that cannot continue wait like one that has not started. Fails after [`MAX_REQUEUES`] times.
+    /// Moves a node that cannot continue to the end of the queue. Each drain can evict pods again, so the pauses grow.
     pub(super) fn requeue(&mut self, cx: &mut Context<'_>, cause: &str) -> Flow<Phase> {
-        if self.withdrawal.requeues == MAX_REQUEUES {
-            return Err(Pause::failed(format!(
-                "node {} was queued again {MAX_REQUEUES} times, and now {cause}",
-                self.name
-            )));
+        let time_spent = self.timer.elapsed(cx.now);
+        if cx.timeout.is_exceeded(time_spent + SHORTEST_DRAIN) {
+            return Err(Pause::waiting(cause));
         }
 
-        self.withdrawal.requeues += 1;
+        // Two runs that have yielded to each other must not start together again.
+        let jitter = cx.run_id().bytes().map(i64::from).sum::<i64>() % 10;
+        let withdrawal = &mut self.withdrawal;
+        withdrawal.retry_at =
+            cx.now + MAX_HOLD * withdrawal.requeues + SignedDuration::from_secs(jitter);
+        withdrawal.requeues += 1;
+        withdrawal.time_spent = time_spent;
+        withdrawal.stuck_since = None;
+        self.postponed_at = Some(cx.now);
+
         let message = format!("the node is queued again, because {cause}");
         cx.warn(&self.name, message);
         Ok(self.withdraw(cx))
+    }
+
+    /// Queues a node again that another run has claimed first, so that this run has written nothing to it.
+    pub(super) fn yield_to_other_run(&mut self, cx: &mut Context<'_>) -> Phase {
+        self.is_cordoned = false;
+        self.record.step = Step::Queued;
+        self.release_claim(cx);
+        self.leave_remaining_pods(cx);
+        Phase::Queued
+    }
+
+    /// Returns why a queued node gets no forecast now, apart from its Jobs.
+    pub(in crate::machine) fn rest(&self, cx: &Context<'_>) -> Option<String> {
+        if cx.is_taken(&self.name) {
+            Some(format!(
+                "another `belay drain` is working on node {}",
+                self.name
+            ))
+        } else if cx.now < self.withdrawal.retry_at {
+            Some("the node was queued again, and is retried later".to_owned())
+        } else {
+            None
+        }
     }
 
     /// Queues a draining node again if only Jobs delay it, it can be overtaken, and it strands no pod. Returns whether
@@ -118,18 +169,7 @@ impl NodeRun {
 
     /// Applies `--skip-blocked` to a queued node.
     pub(in crate::machine) fn skip(&mut self, cx: &mut Context<'_>, cause: &str) {
-        if self.can_revert_cordon(cx) || self.strands_pods(cx) {
-            self.set_cordon(cx, false);
-        }
-        if self.record.step == Step::Started {
-            self.record.step = Step::Queued;
-            self.store_record(cx);
-        }
-
-        let event = Event::new(EventKind::NodeSkipped, Some(&self.name)).with(cause);
-        cx.events.push(event);
-        cx.summary.skipped.push(self.name.clone());
-
+        self.restore_for_skip(cx, cause);
         let phase = if self.holder == ClaimHolder::CrashedRun {
             self.start_withdrawal(cx, true)
         } else {
@@ -138,7 +178,24 @@ impl NodeRun {
         self.enter(cx, phase);
     }
 
-    fn start_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
+    /// Reverts the node's cordon and its record, and reports it as skipped.
+    pub(super) fn restore_for_skip(&mut self, cx: &mut Context<'_>, cause: &str) {
+        if self.can_revert_cordon(cx) || self.strands_pods(cx) {
+            self.set_cordon(cx, false);
+        }
+        self.forget_unstarted_command(cx);
+        if self.record.step == Step::Started {
+            self.record.step = Step::Queued;
+            self.record.stranded.clear();
+            self.store_record(cx);
+        }
+
+        let event = Event::new(EventKind::NodeSkipped, Some(&self.name)).with(cause);
+        cx.events.push(event);
+        cx.summary.skipped.push(self.name.clone());
+    }
+
+    pub(super) fn start_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
         if self.holder == ClaimHolder::CrashedRun {
             self.claim(cx);
         }
@@ -155,7 +212,7 @@ impl NodeRun {
         let since = *self.withdrawal.settled_at.get_or_insert(cx.now);
 
         cx.refresh_node(&self.name, since)?;
-        if cx.check_claim(&self.name).is_err() {
+        if cx.is_taken(&self.name) {
             return Ok(());
         }
         return_pods(cx, &self.name, since)?;

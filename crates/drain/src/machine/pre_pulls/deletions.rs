@@ -122,7 +122,7 @@ fn await_deletion(cx: &mut Context<'_>, name: &str, since: Timestamp) -> Flow {
     match cx.requests.fetch(request, freshness, cx.now)? {
         Ok(_) => {}
         Err(failure) if failure.kind == ErrorKind::Gone => {}
-        Err(failure) if failure.is_transient => return Err(failure.into()),
+        Err(failure) if failure.is_transient() => return Err(failure.into()),
         Err(failure) => report_leftover(cx, name, failure.first_line()),
     }
     Ok(())

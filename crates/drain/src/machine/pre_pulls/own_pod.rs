@@ -9,10 +9,10 @@ use k8s_openapi::api::core::v1::Pod as Manifest;
 
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
-use crate::machine::requests::{Failure, Freshness};
+use crate::machine::requests::Freshness;
 use crate::pod::Pod;
 use crate::pre_pull::manifest;
-use crate::protocol::{ErrorKind, PrePullRequest, Reply, Request};
+use crate::protocol::{ErrorKind, PrePullRequest, Reply, Request, RequestError};
 
 /// How many pods are created for one purpose. A controller can delete every pod that it does not know.
 pub(super) const MAX_PODS: u32 = 3;
@@ -55,7 +55,7 @@ pub(super) fn fetch(
     name: &str,
     request: PrePullRequest,
     since: Timestamp,
-) -> Flow<Result<Rc<Reply>, Failure>> {
+) -> Flow<Result<Rc<Reply>, RequestError>> {
     let request = Request::PrePull {
         name: name.to_owned(),
         request,
@@ -65,7 +65,7 @@ pub(super) fn fetch(
         .fetch(request, Freshness::Since(since), cx.now)?
     {
         Err(failure)
-            if failure.is_transient
+            if failure.is_transient()
                 && !matches!(failure.kind, ErrorKind::Conflict | ErrorKind::Gone) =>
         {
             Err(Pause::waiting(failure.first_line()))
@@ -127,6 +127,12 @@ impl OwnPod {
             Ok(_) => return Err(Pause::wrong_reply()),
             // The response to an earlier request was lost.
             Err(failure) if failure.kind == ErrorKind::Conflict && !is_dry_run => None,
+            Err(failure) if failure.kind == ErrorKind::Gone => {
+                let (namespace, _) = self.name.split_once('/').unwrap_or_default();
+                Some(format!(
+                    "namespace {namespace} does not exist, or is being deleted"
+                ))
+            }
             Err(failure) => Some(failure.first_line().to_owned()),
         };
 

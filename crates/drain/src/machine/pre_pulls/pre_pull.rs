@@ -37,6 +37,8 @@ enum Phase {
     },
     /// The pod can leave as long as its target is schedulable.
     Pulled,
+    /// The pod can leave as long as no target is schedulable.
+    WithoutTarget,
     /// The pod can leave. A pre-pull pod that still exists attracts the replacement.
     Released,
 }
@@ -76,7 +78,10 @@ impl PrePull {
 
     /// Returns the workload whose evictions must wait, and for what.
     pub(super) fn wait(&self, cx: &Context<'_>) -> Option<(WorkloadId, ImageWait)> {
-        if matches!(self.phase, Phase::Pulled | Phase::Released) {
+        if matches!(
+            self.phase,
+            Phase::Pulled | Phase::WithoutTarget | Phase::Released
+        ) {
             return None;
         }
 
@@ -168,6 +173,7 @@ impl PrePull {
                 !self.awaits_own_handovers(cx)
             }
             Phase::Pulled => !self.has_open_target(cx),
+            Phase::WithoutTarget => self.open_target(cx).is_some(),
             Phase::Pulling { .. } | Phase::Released => false,
         };
         if must_start {
@@ -200,6 +206,9 @@ impl PrePull {
             self.react(cx, update);
         } else if self.open_target(cx).is_none() {
             self.give_up(cx, "each node that fits is being drained");
+            if self.phase == Phase::Released {
+                self.phase = Phase::WithoutTarget;
+            }
         }
 
         if cx.now >= deadline && matches!(self.phase, Phase::Pulling { .. }) {
@@ -211,10 +220,14 @@ impl PrePull {
     }
 
     fn poll_target(&self, cx: &mut Context<'_>) {
-        if let Some(attempt) = &self.attempt {
+        let target = match self.phase {
+            Phase::WithoutTarget => self.targets.first(),
+            _ => self.attempt.as_ref().map(|attempt| &attempt.target),
+        };
+        if let Some(target) = target {
             let freshness = Freshness::Polled(self.order.started_at, TARGET_POLL_INTERVAL);
             // The response updates `cx.nodes`. Until then, the last known state applies.
-            let _ = cx.read(Request::GetNode(attempt.target.clone()), freshness);
+            let _ = cx.read(Request::GetNode(target.clone()), freshness);
         }
     }
 

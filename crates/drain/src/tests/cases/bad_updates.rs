@@ -197,7 +197,7 @@ fn run_continues_once_the_node_is_healthy() {
                 }
                 .at_setup(),
             ],
-            lines: &["Warning*gets no test pod*namespace does not exist"],
+            lines: &["Warning*gets no test pod*namespace default does not exist"],
             ..Case::default()
         },
         Case {

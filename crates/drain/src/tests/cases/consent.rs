@@ -148,14 +148,37 @@ fn last_ready_pod_returns_to_the_node() -> Case {
 }
 
 #[test]
+fn pinned_pod_does_not_wait_for_a_returned_pod() {
+    let mut case = Case {
+        name: "siblings start after three minutes",
+        flags: Flags::named(&["n1"]).exec(SLEEP).accept("restarts"),
+        lines: &[
+            "Waiting*tolerates the cordon",
+            "queued again*an evicted pod needs it",
+            "pod db-0 is ready",
+        ],
+        ..last_ready_pod_returns_to_the_node()
+    };
+    case.workloads.push(database("n1").pinned());
+    let slow_start = Fault::BlockStarts {
+        workload: "api",
+        seconds: 180,
+    };
+    case.incidents.push(slow_start.at("fault: DeletePod"));
+    check(&[case]);
+}
+
+#[test]
 fn outage_of_a_returned_pod_needs_its_flag() {
     check(&[
         Case {
             name: "restarts do not cover an unpredicted outage of several replicas",
             flags: Flags::named(&["n1"]).exec(SLEEP).accept("restarts"),
-            exit_codes: &[5],
-            lines: &["exit with 5*tolerates the cordon*--accept shop/api"],
-            absent: &["ExecStarted"],
+            lines: &[
+                "Waiting*tolerates the cordon*--accept shop/api",
+                "is ready on n2",
+                "ExecStarted",
+            ],
             ..last_ready_pod_returns_to_the_node()
         },
         Case {

@@ -9,11 +9,12 @@ use crate::tests::scenario::{FOREVER, Fault, Maintenance, Pulls};
 use crate::tests::workload::Workload;
 
 #[test]
-fn other_client_stops_the_run() {
-    let claim = json!({"run": "other", "command": "other", "renewedAt": "2026-01-01T00:00:00Z"});
-    let take = |node| Fault::PatchNode {
-        node,
-        patch: json!({"metadata": {"annotations": {CLAIM_ANNOTATION: claim.to_string()}}}),
+fn other_client_is_noticed() {
+    let take_for = |node, command: &str| {
+        let claim =
+            json!({"run": "other", "command": command, "renewedAt": "2026-01-01T00:00:00Z"});
+        let patch = json!({"metadata": {"annotations": {CLAIM_ANNOTATION: claim.to_string()}}});
+        Fault::PatchNode { node, patch }
     };
     let upgrade = || Case {
         workloads: vec![web("n1").startup(60)],
@@ -31,10 +32,28 @@ fn other_client_stops_the_run() {
             ..upgrade()
         },
         Case {
-            name: "another run claims the next node",
-            incidents: vec![take("n2").at("n1 Detached")],
-            lines: &["n1 NodeFinished", "exit with 5*is working on node n2"],
+            name: "same command is started twice",
+            incidents: vec![
+                take_for("n2", &upgrade().flags.options().digest())
+                    .at("n1 Uncordoned")
+                    .delayed(8),
+            ],
+            lines: &["exit with 5*is working on node n2"],
             absent: &["request to cordon n2"],
+            ..upgrade()
+        },
+        Case {
+            name: "it uncordons the node during the command",
+            incidents: vec![Fault::set_cordon("n1", false).at("n1 ExecStarted")],
+            exit_codes: &[0],
+            lines: &["n1 Warning*uncordoned during --exec"],
+            ..upgrade()
+        },
+        Case {
+            name: "another run takes over the node",
+            incidents: vec![take_for("n1", "other").at("n1 ExecFinished")],
+            lines: &["exit with 5*is working on node n1"],
+            absent: &["Uncordoned"],
             ..upgrade()
         },
     ]);

@@ -256,7 +256,7 @@ fn job_delays_only_its_node() {
             nodes: &["n1", "n2"],
             flags: Flags::all().exec(SLEEP).accept("restarts"),
             incidents: vec![
-                Fault::Create(Workload::job("backup", "n1", 60).bound()).at("Evicted shop/db-0"),
+                Fault::Create(Workload::job("backup", "n1", 40).bound()).at("Evicted shop/db-0"),
                 Fault::PatchNode {
                     node: "n2",
                     patch: json!({"spec": {"unschedulable": true}}),

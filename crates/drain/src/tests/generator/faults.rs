@@ -131,6 +131,9 @@ impl<'a> Faults<'a> {
         } else {
             Fault::RejectPods { workload, seconds }
         };
+        if self.rng.one_in(2) {
+            return Some(fault.at(format!("pod {workload}-* is detached")));
+        }
         Some(self.anytime(fault))
     }
 

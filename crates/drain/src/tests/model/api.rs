@@ -2,7 +2,6 @@
 
 use belay_cluster::apply::FIELD_MANAGER;
 use belay_cluster::held_pod::{self, Changes};
-use belay_decide::handover::plan::Outlook;
 use belay_forecast::Severity;
 use belay_inspect::drain_plan::DrainQuery;
 use belay_objects::VolumeAttachment;
@@ -47,7 +46,6 @@ impl Model {
                 let (_, name) = workload.path().split_once('/').unwrap();
                 Reply::DaemonSet(Some(parse(&self.app(name).objects["DaemonSet"][0])))
             }
-            Request::GetOutlook { .. } => Reply::Outlook(Outlook::default()),
             Request::GetJobFailure(_) => Reply::JobFailure(false),
             Request::GetSandbox(pod) => Reply::Sandbox(self.sandbox(&pod.uid)),
             Request::TryDetach { .. } => Reply::Written,

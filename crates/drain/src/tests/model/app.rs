@@ -36,6 +36,8 @@ pub(crate) struct Revision {
 pub(crate) struct App {
     pub(crate) workload: Rc<Workload>,
     pub(crate) replicas: usize,
+    /// The lowest replica count so far.
+    pub(crate) fewest_replicas: usize,
     /// The last one is the current template.
     pub(crate) revisions: Vec<Revision>,
     pub(crate) crashes_until: Seconds,
@@ -130,6 +132,7 @@ impl App {
             probes_fail_until: 0,
             budget_closed_until: 0,
             finalizes_at: 0,
+            fewest_replicas: replicas,
             counts: None,
             objects: BTreeMap::new(),
             created_at: now,

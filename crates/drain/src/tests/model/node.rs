@@ -25,6 +25,7 @@ pub(super) enum Readiness {
 
 pub(crate) struct ModelNode {
     pub(crate) name: String,
+    pub(crate) created_at: Seconds,
     pub(crate) kubelet: Kubelet,
     pub(crate) is_cordoned: bool,
     /// Since when the node has the label that excludes it from load balancers.
@@ -61,6 +62,7 @@ impl ModelNode {
 
         Self {
             name: name.to_owned(),
+            created_at: now,
             kubelet: Kubelet::default(),
             is_cordoned: false,
             excluded_at: None,

@@ -130,6 +130,11 @@ impl ModelPod {
         self.stage == Stage::Succeeded
     }
 
+    /// Returns whether the status shows that the containers have exited.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.stage >= Stage::Exited
+    }
+
     pub(crate) fn is_active(&self) -> bool {
         self.deleted_at.is_none() && !self.is_terminal()
     }

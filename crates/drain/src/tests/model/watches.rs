@@ -3,7 +3,7 @@
 use belay_cluster::project;
 
 use super::{Attachment, Model, ModelPod, parse};
-use crate::protocol::{Change, Observation};
+use crate::protocol::{Change, Observation, WatchState};
 use crate::scale::Scale;
 use crate::tests::scenario::Seconds;
 
@@ -40,7 +40,7 @@ impl Model {
             Observation::ReplicaSets(Change::Listed(replica_sets.collect())),
             Observation::Deployments(Change::Listed(deployments.collect())),
             Observation::StatefulSets(Change::Listed(stateful_sets.collect())),
-            Observation::WatchProblem(None),
+            Observation::Watches(WatchState::Current),
         ]
     }
 

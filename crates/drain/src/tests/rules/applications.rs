@@ -19,9 +19,9 @@ impl Referee {
                 .iter()
                 .any(|pod| pod.name == *name && pod.is_serving())
         };
-        self.attempt.disrupted.retain(|name, workload| {
+        self.attempt.disrupted.retain(|name, (workload, before)| {
             let serving = model.pods_of(workload.name).filter(|pod| pod.is_serving());
-            serving.count() < model.app(workload.name).replicas && !is_back(name)
+            serving.count() < model.app(workload.name).replicas.min(*before) && !is_back(name)
         });
 
         let has_task = model.apps.iter().any(|app| app.workload.is_task());
@@ -45,16 +45,20 @@ impl Referee {
             return Ok(());
         }
 
-        for (name, peer) in &self.attempt.disrupted {
+        for (name, (peer, _)) in &self.attempt.disrupted {
             ensure!(
                 peer.name == pod.workload.name || !self.can_recover(peer, &pod.node, model),
                 "application: {} is evicted while {name} is unavailable",
                 pod.name
             );
         }
+        let before = model
+            .pods_of(pod.workload.name)
+            .filter(|pod| pod.is_serving())
+            .count();
         self.attempt
             .disrupted
-            .insert(pod.name.clone(), pod.workload.clone());
+            .insert(pod.name.clone(), (pod.workload.clone(), before));
         Ok(())
     }
 

@@ -26,7 +26,7 @@ impl Referee {
             }
         }
 
-        self.attempt.has_crashed = true;
+        self.attempt.may_lose_records = true;
         for name in &self.attempt.in_maintenance {
             let update = &self.updates[name];
             let is_recent = update
@@ -50,7 +50,7 @@ impl Referee {
 
         let original = name.trim_end_matches("-new");
         ensure!(
-            self.selected.contains(name) || self.selected.contains(original),
+            self.flags.nodes.is_empty() || self.selected.contains(name),
             "{name} is not selected"
         );
         let earlier = self.updates.get(name).or(self.updates.get(original));

@@ -48,7 +48,7 @@ impl Referee {
     }
 
     pub(super) fn note_unready_pod(&mut self, uid: &str, model: &Model) {
-        if model.pod(uid).is_some_and(|pod| model.now >= pod.exits_at) {
+        if model.pod(uid).is_some_and(ModelPod::has_exited) {
             self.exited_pods.insert(uid.to_owned());
         }
     }
@@ -61,13 +61,15 @@ impl Referee {
             return Ok(());
         }
 
+        let is_forced =
+            workload.kind == Kind::BarePod && (self.flags.force || self.flags.accepts(name));
         let has_succeeded = workload.kind == Kind::Job && self.exited_pods.contains(&pod.uid);
         ensure!(
             !has_succeeded,
             "harm: {name} is evicted after it has exited with 0"
         );
         ensure!(
-            self.accepts_lasting_outage(workload.name) || pod.is_terminal(),
+            self.accepts_lasting_outage(workload.name) || is_forced || pod.is_terminal(),
             "harm: {name} is evicted while it works"
         );
         Ok(())

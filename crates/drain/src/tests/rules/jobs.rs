@@ -64,7 +64,10 @@ impl Referee {
         let since = model.now - SILENCE / 2;
         let mut pods = model.pods.iter().filter(|pod| !pod.is_terminal());
         let is_complete = |app: &App| {
-            app.workload.is_task() || model.pods_of(app.workload.name).count() >= app.replicas
+            // A scale-up can create a quorum, which the drain would lose.
+            let has_grown = app.replicas > app.workload.nodes.len();
+            let pods = model.pods_of(app.workload.name).count();
+            app.workload.is_task() || (pods >= app.replicas && !has_grown)
         };
         self.attempt.until_failed_at < since
             && model.apps.iter().all(is_complete)
@@ -78,8 +81,12 @@ impl Referee {
                 .iter()
                 .all(|node| node.foreign_patch_at.is_none() && node.kubelet.defect(since).is_none())
             && pods.all(|pod| pod.is_serving() && pod.readiness_changed_at < since)
-            && model.apps.iter().all(|app| app.budget_closed_until < since)
-            && model.apps.iter().all(|app| app.finalizes_at < since)
+            && model.apps.iter().all(|app| {
+                app.budget_closed_until
+                    .max(app.finalizes_at)
+                    .max(app.rejected_until)
+                    < since
+            })
             && model.images.pods.is_empty()
     }
 }

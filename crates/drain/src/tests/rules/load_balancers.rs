@@ -30,9 +30,16 @@ impl Referee {
             .nodes
             .iter()
             .any(|node| takes_traffic(node, model.now));
+        // The forecast can still have seen the taint of another client's cordon.
+        let has_lacked_node = model.nodes.iter().any(|node| {
+            node.foreign_patch_at
+                .is_some_and(|time| model.now - time <= NOTICE)
+        });
         for (name, cordon) in &mut self.cordons {
             let mut staying = model.pods_on(name).filter(|pod| {
-                pod.workload.is_agent() || !fits_elsewhere(&pod.workload, name, model)
+                pod.workload.is_agent()
+                    || has_lacked_node
+                    || !fits_elsewhere(&pod.workload, name, model)
             });
             let has_local_endpoint =
                 staying.any(|pod| pod.workload.exposure == Some(Exposure::Local));

@@ -11,7 +11,9 @@ pub(super) fn check_overlap(name: &str, model: &Model) -> anyhow::Result<()> {
     let Some(other) = model.other_run.node() else {
         return Ok(());
     };
-    let mut nodes = [name, other].into_iter().filter_map(|name| model.node(name));
+    let mut nodes = [name, other]
+        .into_iter()
+        .filter_map(|name| model.node(name));
     ensure!(
         name != other && !nodes.any(ModelNode::is_control_plane),
         "overlap: the command for {name} starts while another run maintains {other}"

@@ -176,7 +176,7 @@ impl Referee {
 
         // An accepted outage remains accepted after a scale-up to three members.
         ensure!(
-            required == 1 || model.app(workload).workload.nodes.len() < 3,
+            required == 1 || model.app(workload).fewest_replicas < 3,
             "outcome: without {name}, {workload} has no majority"
         );
         ensure!(
@@ -222,8 +222,12 @@ impl Referee {
                 continue;
             }
             let workload = &model.app(name).workload;
-            let needs_cordoned_node = self.flags.exec.is_none()
-                && !model.nodes.iter().any(|node| model.fits(workload, node));
+            let mut own_choices = model
+                .nodes
+                .iter()
+                .filter(|node| !node.was_uncordoned_by_client);
+            let needs_cordoned_node =
+                self.flags.exec.is_none() && !own_choices.any(|node| model.fits(workload, node));
             if !needs_cordoned_node && !self.accepts_lasting_outage(name) {
                 bail!("outcome: the run succeeds, although {name} has not recovered");
             }

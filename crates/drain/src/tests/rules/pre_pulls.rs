@@ -67,6 +67,11 @@ impl Referee {
         pod: &ModelPod,
         model: &Model,
     ) -> anyhow::Result<()> {
+        // A pod that has been down for this long gains nothing from a pull.
+        if !pod.is_serving() && model.now - pod.readiness_changed_at >= SHORTEST_WAIT {
+            return Ok(());
+        }
+
         let image = pod.workload.name;
         let own = model
             .images

@@ -4,8 +4,9 @@ use anyhow::{Context as _, ensure};
 use belay_forecast::{FindingReason, Forecast};
 
 use super::Simulation;
-use crate::tests::model::VOLUME_DETACHMENT;
+use crate::tests::model::{App, VOLUME_DETACHMENT};
 use crate::tests::scenario::Seconds;
+use crate::tests::workload::NAMESPACE;
 
 /// A factor says nothing about a drain of a few seconds. `--until` can add this much to a node, and pods that exit
 /// before the end of their grace period can save it.
@@ -15,6 +16,30 @@ const NODE_OVERHEAD: Seconds = 10;
 const NODE_REQUESTS: Seconds = 6;
 
 impl Simulation {
+    /// Returns the time for the additional moves of the pods that the scheduler has placed on nodes that drain later.
+    fn extra_moves(&self, forecast: &Forecast) -> Seconds {
+        let mut seconds = 0;
+        for App { workload, .. } in &self.model.apps {
+            let eviction = format!("Evicted {NAMESPACE}/{}-", workload.name);
+            let moves = self
+                .model
+                .trace
+                .lines
+                .iter()
+                .filter(|line| line.matches(&eviction))
+                .count();
+            let expected = forecast
+                .nodes
+                .iter()
+                .flat_map(|node| &node.pods)
+                .filter(|pod| pod.workload.ends_with(&format!("/{}", workload.name)))
+                .count();
+            let one_move = workload.startup + workload.min_ready_seconds + workload.shutdown;
+            seconds += moves.saturating_sub(expected) as Seconds * one_move;
+        }
+        seconds
+    }
+
     pub(super) fn compare_with(&mut self, forecast: &Forecast, lag: Seconds) -> anyhow::Result<()> {
         // No object shows how long a Job runs, which decides the order of the nodes.
         if self.model.apps.iter().any(|app| app.workload.is_task()) {
@@ -45,7 +70,8 @@ impl Simulation {
         let has_volume = self.model.apps.iter().any(|app| app.workload.has_volume);
         let detachment = if has_volume { VOLUME_DETACHMENT } else { 0 };
         let per_node = NODE_OVERHEAD + NODE_REQUESTS * lag;
-        let overhead = per_node * forecast.nodes.len() as Seconds + detachment;
+        let overhead =
+            per_node * forecast.nodes.len() as Seconds + detachment + self.extra_moves(forecast);
         ensure!(
             duration.max(estimate) <= 2 * duration.min(estimate) + overhead,
             "forecast: the run took {duration} s instead of {estimate} s"

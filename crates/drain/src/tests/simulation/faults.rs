@@ -55,6 +55,7 @@ impl Simulation {
             });
             self.inject(fault);
             self.model.publish();
+            self.referee.note_fault(&self.model);
         }
     }
 
@@ -83,7 +84,11 @@ impl Simulation {
             Fault::RejectPods { workload, seconds } => {
                 model.app_mut(workload).rejected_until = now + seconds;
             }
-            Fault::Scale { workload, replicas } => model.app_mut(workload).replicas = replicas,
+            Fault::Scale { workload, replicas } => {
+                let app = model.app_mut(workload);
+                app.replicas = replicas;
+                app.fewest_replicas = app.fewest_replicas.min(replicas);
+            }
             Fault::RollOut {
                 workload,
                 is_broken,

@@ -4,7 +4,7 @@ use std::mem::{discriminant, take};
 
 use super::Simulation;
 use crate::protocol::{
-    ErrorKind, Observation, PrePullRequest, Reply, Request, RequestError, RequestId,
+    ErrorKind, Observation, PrePullRequest, Reply, Request, RequestError, RequestId, WatchState,
 };
 use crate::tests::model::{Model, error};
 use crate::tests::scenario::Seconds;
@@ -78,7 +78,19 @@ impl Network {
     pub(super) fn stop_watches(&mut self, now: Seconds, seconds: Seconds) {
         self.watches_return_at = self.watches_return_at.max(Some(now + seconds));
         let problem = "connection refused".to_owned();
-        self.deliver(Observation::WatchProblem(Some(problem)), now);
+        self.deliver(Observation::Watches(WatchState::Failing(problem)), now);
+    }
+
+    /// Discards the undelivered events. The new watches list the objects as soon as they can connect.
+    pub(super) fn restart_watches(&mut self, now: Seconds) {
+        self.observations.retain(|one| {
+            matches!(
+                one.message,
+                Observation::Response(..) | Observation::Signal(_)
+            )
+        });
+        let returns_at = (now + 1).max(self.silent_until);
+        self.watches_return_at = self.watches_return_at.max(Some(returns_at));
     }
 
     /// Returns whether the machine cannot know the state of the pods.
