@@ -64,7 +64,7 @@ struct Update {
 /// What has happened to a node since its cordon.
 #[derive(Default)]
 struct Cordon {
-    /// The workloads that fitted on no other node at that time.
+    /// The workloads that fitted on no other node when an attempt started to drain this one.
     without_node: BTreeSet<Name>,
     /// The workloads whose pods Belay has evicted from the node.
     evicted: BTreeSet<Name>,
@@ -76,14 +76,11 @@ struct Cordon {
 }
 
 impl Cordon {
-    fn new(node: &str, model: &Model) -> Self {
-        let workloads = model.apps.iter().map(|app| &app.workload);
-        Self {
-            without_node: workloads
-                .filter(|workload| !applications::fits_elsewhere(workload, node, model))
-                .map(|workload| workload.name)
-                .collect(),
-            ..Self::default()
+    fn note_missing_capacity(&mut self, node: &str, model: &Model) {
+        for app in &model.apps {
+            if !applications::fits_elsewhere(&app.workload, node, model) {
+                self.without_node.insert(app.workload.name);
+            }
         }
     }
 }
@@ -423,11 +420,13 @@ impl Referee {
         patch: &Value,
         model: &Model,
     ) -> anyhow::Result<()> {
-        self.attempt.patched.insert(node.name.clone());
+        let is_first_patch = self.attempt.patched.insert(node.name.clone());
         if node.is_cordoned {
-            self.cordons
-                .entry(node.name.clone())
-                .or_insert_with(|| Cordon::new(&node.name, model));
+            let starts_drain = is_first_patch || !self.cordons.contains_key(&node.name);
+            let cordon = self.cordons.entry(node.name.clone()).or_default();
+            if starts_drain {
+                cordon.note_missing_capacity(&node.name, model);
+            }
             self.follow_traffic(model);
         } else if patch.get("spec").is_some() && self.cordons.remove(&node.name).is_some() {
             self.check_uncordon(node)?;

@@ -30,6 +30,8 @@ const RARE_SEEDS: &[u64] = &[
     34526,   // A scale-down leaves a single member during the drain.
     40284,   // The only target of a pre-pull is cordoned for a moment.
     311_057, // Another node moves a handover's replacement, so the handover starts again.
+    527_374, // The command restarts no agent, although the forecast assumes that.
+    547_422, // A continued drain starts while no other node has capacity.
 ];
 
 /// Something that at least one fixed seed must reach.

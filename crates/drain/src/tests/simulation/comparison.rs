@@ -5,8 +5,8 @@ use belay_forecast::{FindingReason, Forecast};
 
 use super::Simulation;
 use crate::tests::model::{App, VOLUME_DETACHMENT};
-use crate::tests::scenario::Seconds;
-use crate::tests::workload::NAMESPACE;
+use crate::tests::scenario::{Maintenance, Seconds};
+use crate::tests::workload::{Kind, NAMESPACE};
 
 /// A factor says nothing about a drain of a few seconds. `--until` can add this much to a node, and pods that exit
 /// before the end of their grace period can save it.
@@ -14,6 +14,9 @@ const NODE_OVERHEAD: Seconds = 10;
 
 /// How many requests the drain of an empty node sends one after another.
 const NODE_REQUESTS: Seconds = 6;
+
+/// A node's return takes this long even if no agent restarts.
+const LEASE_RENEWAL: Seconds = 10;
 
 impl Simulation {
     /// Returns the time for the additional moves of the pods that the scheduler has placed on nodes that drain later.
@@ -38,6 +41,20 @@ impl Simulation {
             seconds += moves.saturating_sub(expected) as Seconds * one_move;
         }
         seconds
+    }
+
+    /// Returns how much of a node's estimate is for agents that the command does not restart. A forecast cannot know
+    /// what the command does, so it assumes a reboot.
+    fn omitted_restart(&self) -> Seconds {
+        if self.flags.exec.is_none_or(Maintenance::stops_pods) {
+            return 0;
+        }
+        let workloads = self.model.apps.iter().map(|app| &app.workload);
+        workloads
+            .filter(|workload| matches!(workload.kind, Kind::DaemonSet | Kind::StaticPod))
+            .map(|workload| (workload.startup - LEASE_RENEWAL).max(0))
+            .max()
+            .unwrap_or(0)
     }
 
     pub(super) fn compare_with(&mut self, forecast: &Forecast, lag: Seconds) -> anyhow::Result<()> {
@@ -72,8 +89,9 @@ impl Simulation {
         let per_node = NODE_OVERHEAD + NODE_REQUESTS * lag;
         let overhead =
             per_node * forecast.nodes.len() as Seconds + detachment + self.extra_moves(forecast);
+        let with_restarts = duration + self.omitted_restart() * forecast.nodes.len() as Seconds;
         ensure!(
-            duration.max(estimate) <= 2 * duration.min(estimate) + overhead,
+            duration <= 2 * estimate + overhead && estimate <= 2 * with_restarts + overhead,
             "forecast: the run took {duration} s instead of {estimate} s"
         );
         Ok(())
