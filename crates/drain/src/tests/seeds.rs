@@ -32,6 +32,7 @@ const RARE_SEEDS: &[u64] = &[
     311_057, // Another node moves a handover's replacement, so the handover starts again.
     527_374, // The command restarts no agent, although the forecast assumes that.
     547_422, // A continued drain starts while no other node has capacity.
+    605_387, // The kubelet of the first target rejects a pre-pull pod.
 ];
 
 /// Something that at least one fixed seed must reach.

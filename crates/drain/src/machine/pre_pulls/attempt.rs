@@ -25,6 +25,8 @@ pub(super) enum AttemptUpdate {
     Stuck(Vec<String>),
     /// See [`PodState::Lost`].
     Lost,
+    /// See [`PodState::RejectedByKubelet`].
+    RejectedByKubelet,
     /// No pod pulls the images, for this reason.
     Ended(String),
 }
@@ -97,6 +99,7 @@ impl PullAttempt {
         match pod.advance(cx)? {
             PodState::Active(pod) => self.follow(cx, &pod),
             PodState::Rejected(cause) => Ok(AttemptUpdate::Ended(cause)),
+            PodState::RejectedByKubelet => Ok(AttemptUpdate::RejectedByKubelet),
             PodState::Lost => Ok(AttemptUpdate::Lost),
         }
     }

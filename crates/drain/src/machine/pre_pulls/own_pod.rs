@@ -17,6 +17,8 @@ use crate::protocol::{ErrorKind, PrePullRequest, Reply, Request, RequestError};
 /// How many pods are created for one purpose. A controller can delete every pod that it does not know.
 pub(super) const MAX_PODS: u32 = 3;
 
+pub(super) const KUBELET_REJECTION: &str = "the kubelet has rejected the pod";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     DryRun,
@@ -28,8 +30,10 @@ enum Stage {
 
 pub(super) enum PodState {
     Active(Rc<Pod>),
-    /// Admission or the kubelet has rejected the pod, for this reason.
+    /// Admission has rejected the pod, for this reason.
     Rejected(String),
+    /// The kubelet has rejected the pod, for example under disk pressure.
+    RejectedByKubelet,
     /// Another client has deleted the pod, or its lifetime has ended.
     Lost,
 }
@@ -107,9 +111,7 @@ impl OwnPod {
                 self.stage = Stage::Seen;
                 Ok(PodState::Active(Rc::clone(pod)))
             }
-            Some(pod) if pod.view.is_finished() && is_new => Ok(PodState::Rejected(
-                "the kubelet has rejected the pod".to_owned(),
-            )),
+            Some(pod) if pod.view.is_finished() && is_new => Ok(PodState::RejectedByKubelet),
             None if self.stage == Stage::Created && is_new => Err(Pause::Pending),
             _ => Ok(PodState::Lost),
         }

@@ -6,7 +6,7 @@ use belay_forecast::WorkloadId;
 use jiff::{SignedDuration, Timestamp};
 
 use super::attempt::{AttemptUpdate, PullAttempt};
-use super::own_pod::MAX_PODS;
+use super::own_pod::{KUBELET_REJECTION, MAX_PODS};
 use crate::consent;
 use crate::event::{Event, EventKind};
 use crate::machine::context::{Context, ImageWait, PrePullOrder};
@@ -292,19 +292,28 @@ impl PrePull {
                     self.give_up(cx, "the pull keeps failing");
                 }
             }
-            AttemptUpdate::Lost => {
-                self.end(cx);
-                self.retry_at = cx.now + RETRY_INTERVAL;
-                self.lost_pods += 1;
-                if self.lost_pods >= MAX_PODS {
-                    self.give_up(cx, "another client keeps deleting the pre-pull pod");
-                }
+            AttemptUpdate::Lost => self.retry(cx, "another client keeps deleting the pre-pull pod"),
+            // The trouble can be that of one node, so the other targets are tried first.
+            AttemptUpdate::RejectedByKubelet => {
+                let rejecting = self.attempt.as_ref().map(|attempt| &attempt.target);
+                self.targets.sort_by_key(|name| Some(name) == rejecting);
+                self.retry(cx, KUBELET_REJECTION);
             }
             AttemptUpdate::Ended(cause) => {
                 self.end(cx);
                 self.retry_at = cx.now + RETRY_INTERVAL;
                 self.give_up(cx, &cause);
             }
+        }
+    }
+
+    /// Ends an attempt whose pod is lost, and gives up for this cause after [`MAX_PODS`] of them.
+    fn retry(&mut self, cx: &mut Context<'_>, cause: &str) {
+        self.end(cx);
+        self.retry_at = cx.now + RETRY_INTERVAL;
+        self.lost_pods += 1;
+        if self.lost_pods >= MAX_PODS {
+            self.give_up(cx, cause);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks with a short-lived pod that a node can create a sandbox after its maintenance.
 
-use super::own_pod::{self, MAX_PODS, OwnPod, PodState};
+use super::own_pod::{self, KUBELET_REJECTION, MAX_PODS, OwnPod, PodState};
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
 use crate::pre_pull::manifest::{self, Settings};
@@ -30,6 +30,7 @@ impl NodeTest {
                 }
                 PodState::Active(_) => self.is_over = true,
                 PodState::Rejected(cause) => self.omit(cx, node, &cause),
+                PodState::RejectedByKubelet => self.omit(cx, node, KUBELET_REJECTION),
                 // That pod has had enough time for its sandbox, so its end is no reason to omit the test.
                 PodState::Lost if !pod.is_new(cx) => {}
                 PodState::Lost => {
