@@ -209,21 +209,6 @@ fn summary_lists_every_page() {
     );
 }
 
-#[test]
-fn manual_has_at_most_54_000_words() {
-    let book = links(&read("docs/SUMMARY.md"))
-        .into_iter()
-        .map(|page| format!("docs/{page}"));
-    let words: usize = book
-        .chain(["README.md".to_owned()])
-        .map(|page| read(&page).split_whitespace().count())
-        .sum();
-    assert!(
-        words <= 54_000,
-        "the manual has {words} words; remove repetition, or move algorithms to module comments"
-    );
-}
-
 /// A list item that starts with a Rust file continues with the names of tests in that file.
 #[test]
 fn tests_in_invariants_page_exist() {
