@@ -69,6 +69,9 @@ pub const MAX_READY: &str = "test.belay.dev/max-ready";
 /// a real kubelet's backoff.
 pub const FILE_LOCK: &str = "test.belay.dev/file-lock";
 
+/// Pod annotation with the key of a node label. An idle container crashes if its node has that label when it starts.
+pub const CRASHES_ON: &str = "test.belay.dev/crashes-on";
+
 /// State shared by all pod workers.
 struct Host {
     client: kube::Client,

@@ -3,6 +3,7 @@
 //! The tests share one Belay installation, whose writes are limited by its admission policies.
 
 mod auto;
+mod backoff;
 mod blocked;
 mod drains;
 mod ends;

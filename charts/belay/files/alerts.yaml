@@ -285,6 +285,16 @@
       A hold of Belay in {{ $labels.namespace }} expires in {{ $value | humanizeDuration }}. The eviction is then
       allowed, even if the pod is busy or has no replacement. Run `kubectl get evictionholds -A` to see which pod is
       held and why.
+- alert: BelayReplacementFailing
+  expr: max by (namespace) (belay_last_pods_waiting{$release}) > 0
+  labels:
+    severity: warning
+  annotations:
+    summary: A workload's last pod has waited five minutes for a replacement that is not ready.
+    description: >-
+      Belay in {{ $labels.namespace }} keeps the last available pod of {{ $value | printf "%.0f" }} workloads, whose
+      replacements do not become ready. Each workload goes down when its hold expires. Run
+      `kubectl get evictionholds -A -o wide` to see each replacement, its node and its state.
 - alert: BelayDetachedPodOverdue
   expr: max by (namespace) (belay_detached_pods_overdue{$release}) > 0
   for: 2m

@@ -152,7 +152,7 @@ pub enum HandoverMode {
 /// When a handover starts.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum Trigger {
-    /// When a client requests the pod's eviction.
+    /// When a client requests the pod's eviction, or the pod's node is about to terminate without waiting for it.
     #[default]
     OnEviction,
     /// When the pod's node is about to be removed, or a client requests the pod's eviction.

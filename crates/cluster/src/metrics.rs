@@ -87,6 +87,7 @@ pub struct Metrics {
     holds: Family<PhaseLabel, Gauge>,
     next_deadline: Gauge<f64, AtomicU64>,
     overdue_detached_pods: Gauge,
+    last_pods_waiting: Gauge,
     leader: Gauge,
     watch_failing: Family<KindLabel, Gauge>,
     busy: Busy,
@@ -243,6 +244,12 @@ impl Default for Metrics {
                 "Current number of detached pods that have no EvictionHold, or whose deadline passed more than a \
                  minute ago. Reported by every controller replica",
             ),
+            last_pods_waiting: register(
+                &mut registry,
+                "last_pods_waiting",
+                "Current number of workloads whose last available pod has waited at least five minutes for a \
+                 replacement that is not ready. Reported by every controller replica",
+            ),
             next_deadline: register(
                 &mut registry,
                 "hold_next_deadline_timestamp_seconds",
@@ -347,6 +354,12 @@ impl Metrics {
     /// Sets the number of detached pods that should have been evicted or returned.
     pub fn set_overdue_detached_pods(&self, count: usize) {
         self.overdue_detached_pods
+            .set(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+
+    /// Sets the number of last available pods that have waited too long for their replacements.
+    pub fn set_last_pods_waiting(&self, count: usize) {
+        self.last_pods_waiting
             .set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 

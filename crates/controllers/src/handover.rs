@@ -722,6 +722,7 @@ impl Reconciler for Controller {
         let Shared { metrics, index, .. } = &self.shared;
         metrics.set_leader(leading);
         metrics.set_overdue_detached_pods(index.overdue_detached_pods(Clock::wall()));
+        metrics.set_last_pods_waiting(index.last_pods_waiting(Clock::wall()));
         if leading {
             self.count_holds();
         } else {

@@ -5,12 +5,14 @@
 //! and its holds, and returns the controller's actions.
 
 pub mod awaited;
+mod backoff;
 mod churn;
 mod deadlines;
 pub mod detach;
 pub mod do_not_disrupt;
 mod held;
 mod hold_status;
+pub mod last_pod;
 pub mod live;
 pub mod marks;
 pub mod method;

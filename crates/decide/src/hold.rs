@@ -475,7 +475,8 @@ impl ProtectedEviction<'_> {
             self.request.evictor,
             self.tainted_by(),
             requested_at,
-            self.workload.deployment.template.grace_period_seconds,
+            self.workload
+                .grace_before_notice_ends(node.unwrap_or_default(), requested_at),
         );
         node_removal::earlier(by_signals, by_client)
     }
@@ -527,6 +528,7 @@ impl ProtectedEviction<'_> {
         {
             message.push_str("; the hold continues because ");
             message.push_str(wait.reason.describe());
+            message.push_str(self.awaited().lock_hint());
         }
 
         let may_detach = self.settings.mode == Mode::Detach || self.settings.is_auto;

@@ -1,8 +1,8 @@
 //! Detects nodes that are about to be removed.
 //!
 //! A pod on such a node is not a valid replacement, because it would be evicted next. Replacements on nodes that are
-//! cordoned or tainted for removal are therefore ignored. If a policy enables it, a node removal signal also starts a
-//! handover before any eviction is requested.
+//! cordoned or tainted for removal are therefore ignored. If the node has a deadline or a policy enables it, a node
+//! removal signal also starts a handover before any eviction is requested.
 //!
 //! [`SIGNALS`] lists the known signals. Soft signals are transient and do not always lead to a removal: Cluster
 //! Autoscaler sets and clears `DeletionCandidateOfClusterAutoscaler` in every loop. If they affected placement, a
@@ -32,6 +32,11 @@ const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);
 /// The most of a notice period that is reserved for the pods that the client evicts later. Their grace periods are
 /// limits, and most pods stop much sooner.
 const MAX_RESERVED: SignedDuration = SignedDuration::from_secs(15);
+
+/// The most of a last pod's grace period that a notice period reserves. A longer one does not fit into the notice period
+/// together with a handover.
+pub(crate) const LAST_POD_GRACE_SECONDS: i64 =
+    DEFAULT_GRACE_PERIOD.as_secs() + MAX_RESERVED.as_secs();
 
 /// An imminent or possible removal of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +89,12 @@ impl NodeRemoval {
         &*self.by == BELAY
     }
 
+    /// Returns whether Karpenter or Cluster Autoscaler is removing the node.
+    pub fn is_by_autoscaler(&self) -> bool {
+        self.tainted_by
+            .is_some_and(|client| client.scale_up_exemption.is_some())
+    }
+
     /// Returns until when evictions from the node can be held, or `None` if the removal waits for the pods.
     pub fn until(&self) -> Option<Timestamp> {
         earlier(self.end_of_notice(), self.grace_deadline)
@@ -99,16 +110,37 @@ impl NodeRemoval {
 
     /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop, or that
     /// must be gone before the client evicts other pods.
-    ///
-    /// A `terminationGracePeriod` needs no time for those pods, because Karpenter then deletes each group early enough
-    /// (`pkg/controllers/node/termination/terminator`, `Drain`).
     pub fn until_for(&self, grace_period_seconds: Option<i64>, group: Group) -> Option<Timestamp> {
+        earlier(
+            self.notice_end_for(grace_period_seconds, group),
+            self.grace_deadline_for(grace_period_seconds),
+        )
+    }
+
+    /// Returns the limit that the notice period sets for a pod.
+    pub(crate) fn notice_end_for(
+        &self,
+        grace_period_seconds: Option<i64>,
+        group: Group,
+    ) -> Option<Timestamp> {
         let reserved = self.groups.after(group).min(MAX_RESERVED);
-        let end_of_notice = self
-            .end_of_notice()
-            .map(|end| end.saturating_sub(reserved).unwrap_or(Timestamp::MIN));
-        let until = earlier(end_of_notice, self.grace_deadline)?;
-        Some(leave_grace_period(until, grace_period_seconds))
+        let end = self.end_of_notice()?.saturating_sub(reserved);
+        Some(leave_grace_period(
+            end.unwrap_or(Timestamp::MIN),
+            grace_period_seconds,
+        ))
+    }
+
+    /// Returns the limit that the `terminationGracePeriod` sets for a pod. Later groups need no time, because Karpenter
+    /// then deletes each group early enough (`pkg/controllers/node/termination/terminator`, `Drain`).
+    pub(crate) fn grace_deadline_for(
+        &self,
+        grace_period_seconds: Option<i64>,
+    ) -> Option<Timestamp> {
+        Some(leave_grace_period(
+            self.grace_deadline?,
+            grace_period_seconds,
+        ))
     }
 
     /// Reserves a part of the notice period for the node's pods that the client evicts after others.

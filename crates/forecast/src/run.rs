@@ -18,6 +18,7 @@ mod blocked;
 mod control_plane;
 mod downtime;
 mod drain;
+mod early_handover;
 mod eviction;
 mod extra_nodes;
 mod grace;
@@ -206,7 +207,8 @@ impl<'a> Run<'a> {
             EventKind::Ready => self.become_ready(pod),
             EventKind::Available => {}
             EventKind::Retry => self.retry(pod),
-            EventKind::ProtectionEnds => self.request_eviction(pod),
+            EventKind::ProtectionEnds => self.end_protection(pod),
+            EventKind::EarlyHandover => self.start_early_handover(pod),
             EventKind::Expires => self.expire(pod),
             EventKind::BusyHoldEnds => self.check_policy(pod),
             EventKind::OperatorReacts => self.let_operator_react(pod),

@@ -505,6 +505,13 @@ fn gauges() -> Vec<Firing> {
             phrases: &["expires in -1m 0s"],
         },
         firing(
+            "BelayReplacementFailing",
+            &["last available pod of 2 workloads"],
+            "belay_last_pods_waiting",
+            r#"pod="controller-1""#,
+            "0x115 2x15",
+        ),
+        firing(
             "BelayDetachedPodOverdue",
             &["returned 2 detached pods"],
             "belay_detached_pods_overdue",

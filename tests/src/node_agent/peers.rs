@@ -1,19 +1,19 @@
-//! Simulates applications whose startup or readiness depends on other pods in their namespace.
+//! Simulates applications whose startup or readiness depends on other pods in their namespace, or on their node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::{Api, ResourceExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::container::ContainerRunner;
 use super::status::Termination;
-use super::{FILE_LOCK, MAX_READY, NEEDS, init};
+use super::{CRASHES_ON, FILE_LOCK, MAX_READY, NEEDS, init};
 
-/// How long a container runs before it reports that another pod has its file lock.
+/// How long a container runs before it crashes.
 const CRASH_AFTER: Duration = Duration::from_secs(1);
 
 /// A namespace and the value of an `app` label.
@@ -68,6 +68,11 @@ impl Peers {
 /// Sets the readiness of a running container. Returns only if the container crashes. Dropping it releases its lock.
 pub(super) async fn run(runner: &ContainerRunner) -> Termination {
     let (peers, pod) = (&runner.host.peers, &*runner.pod);
+    if let Some(cause) = node_defect(runner).await {
+        tokio::time::sleep(CRASH_AFTER).await;
+        return Termination::failed(cause);
+    }
+
     let _lock = if pod.annotations().contains_key(FILE_LOCK) {
         let Ok(lock) = peers.lock(pod, 1).try_acquire_owned() else {
             tokio::time::sleep(CRASH_AFTER).await;
@@ -93,6 +98,18 @@ pub(super) async fn run(runner: &ContainerRunner) -> Termination {
             peers.wait_for_dependency(pod, is_ready).await;
             runner.set_ready(is_ready);
         }
+    }
+}
+
+/// Returns why the pod cannot run on its node, if it has the annotation [`CRASHES_ON`].
+async fn node_defect(runner: &ContainerRunner) -> Option<String> {
+    let label = runner.pod.annotations().get(CRASHES_ON)?;
+    let name = runner.pod.spec.as_ref()?.node_name.as_ref()?;
+
+    match Api::<Node>::all(runner.host.client.clone()).get(name).await {
+        Ok(node) if node.labels().contains_key(label) => Some(format!("the node has {label}")),
+        Ok(_) => None,
+        Err(error) => Some(format!("cannot read the node: {error}")),
     }
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::namespace::Namespace;
 use super::waiting;
-use crate::node_agent::{READY_AFTER, ReadinessGate, ReadinessGates, WEB_IMAGE};
+use crate::node_agent::{IDLE_IMAGE, READY_AFTER, ReadinessGate, ReadinessGates, WEB_IMAGE};
 
 /// The simulated web server's port. It avoids 8080, which is often in use on all addresses of a developer's machine.
 const PORT: i32 = 8090;
@@ -111,6 +111,13 @@ impl<'a> Web<'a> {
     pub fn slow_startup(mut self) -> Self {
         let probe = json!({ "httpGet": { "port": PORT }, "initialDelaySeconds": 600 });
         self.deployment["spec"]["template"]["spec"]["containers"][0]["livenessProbe"] = probe;
+        self
+    }
+
+    /// Replaces the web server with a container that serves nothing, and that follows the node agent's annotations.
+    #[must_use]
+    pub fn idle(mut self) -> Self {
+        self.deployment["spec"]["template"]["spec"]["containers"][0]["image"] = json!(IDLE_IMAGE);
         self
     }
 

@@ -74,7 +74,7 @@ fn with_karpenter(
 }
 
 /// Emits the Event and then deletes the NodeClaim, as the AWS provider does. Returns the time of the notice.
-async fn interrupt(ns: &Namespace, node: &str) -> anyhow::Result<Timestamp> {
+pub(super) async fn interrupt(ns: &Namespace, node: &str) -> anyhow::Result<Timestamp> {
     // A notice in the past shows that Belay uses the Event's time. An older one would leave little time for the hold.
     let noticed_at = clock::time().0 - SignedDuration::from_secs(5);
     let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},

@@ -362,8 +362,9 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "karpenter-launches",
         Tier::Release,
-        800,
+        1100,
         &[
+            "karpenter::last_pod::",
             "karpenter::launches::",
             "karpenter::leases::",
             "karpenter::anti_affinity::",
@@ -376,6 +377,7 @@ pub(super) static STAGES: &[Stage] = &[
         "crates/decide/src/handover/churn",
         "crates/cluster/src/live/capacity",
         "tests/suites/karpenter/anti_affinity.rs",
+        "tests/suites/karpenter/last_pod.rs",
         "tests/suites/karpenter/launches.rs",
         "tests/suites/karpenter/leases.rs",
     ]),

@@ -108,6 +108,7 @@ fn starting(pod: &PodSubset, began_at: Timestamp) -> Starting {
         since: last_progress,
         is_nominated: nominated_node.is_some_and(|name| !name.is_empty()),
         is_failing: containers(pod).any(is_failing),
+        is_backing_off: containers(pod).any(is_backing_off),
         init_container: running_init_container.map(|container| container.name.as_str().into()),
         gate: closed_gate(pod),
     }
@@ -138,6 +139,15 @@ fn closed_gate(pod: &PodSubset) -> Option<Gate> {
         .iter()
         .any(|gate| !is_true(&gate.condition_type));
     (is_closed && is_true("ContainersReady")).then_some(Gate::Readiness)
+}
+
+/// The kubelet reports `CrashLoopBackOff` only at its next sync after the container has exited.
+fn is_backing_off(container: &ContainerStatus) -> bool {
+    let state = &container.state;
+    match &state.waiting {
+        Some(waiting) => waiting.reason.as_deref() == Some("CrashLoopBackOff"),
+        None => state.terminated.is_some() && is_failing(container),
+    }
 }
 
 fn is_failing(container: &ContainerStatus) -> bool {

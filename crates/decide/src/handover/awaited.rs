@@ -19,7 +19,7 @@
 use jiff::Timestamp;
 
 use super::situation::{self, Replacement, Situation, Workload};
-use crate::view::{PodView, Strategy};
+use crate::view::{PodPhase, PodView, Strategy};
 
 /// What a hold is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +109,18 @@ impl<'a> Awaited<'a> {
         match self {
             Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.pod(),
             _ => None,
+        }
+    }
+
+    /// Returns advice for a replacement that runs without an error and is not ready, or an empty text.
+    pub fn lock_hint(&self) -> &'static str {
+        let runs_unready = self.pod().is_some_and(|pod| {
+            pod.phase == PodPhase::Running && pod.ready_since.is_none() && pod.problem.is_none()
+        });
+        if runs_unready {
+            "; if the replacement waits for a lock of this pod, set belay.dev/handover: \"Off\""
+        } else {
+            ""
         }
     }
 

@@ -11,6 +11,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 use belay_core::duration::saturating_seconds;
 use jiff::Timestamp;
 
@@ -19,7 +21,8 @@ use super::plan::{Input, Plan};
 use super::scale;
 use super::situation::Workload;
 use crate::action::Action;
-use crate::drain::is_requested_by_karpenter;
+use crate::drain::{is_requested_by_karpenter, is_unrequested};
+use crate::evictors::ScaleUpExemption;
 use crate::view::hold::HoldView;
 use crate::view::{DoNotDisruptMark, PodView, Strategy};
 
@@ -44,6 +47,30 @@ pub(super) fn running_lease_end(pod: &PodView, now: Timestamp) -> Option<Timesta
 /// Returns when the value of a user or a busy rule expires, or `None` if no such value is active.
 pub(super) fn active_other_end(pod: &PodView, now: Timestamp) -> Option<Timestamp> {
     pod.do_not_disrupt?.other_end().filter(|end| now < *end)
+}
+
+/// Treats Karpenter as having requested the evictions from a node that has a deadline, except those that another value of
+/// the annotation prevents. Karpenter is terminating that node, so a pod needs a lease even before its turn comes. The
+/// lease then prevents the real request.
+pub(super) fn assume_requests(
+    input: &Input<'_>,
+    holds: &mut [(Cow<'_, HoldView>, Option<&PodView>)],
+) {
+    let Some(workload) = input.workload else {
+        return;
+    };
+
+    for (hold, victim) in holds {
+        let is_terminated_by_karpenter = hold.spec.scale_up_exemption()
+            == Some(ScaleUpExemption::DoNotDisrupt)
+            && workload.node_deadline(&hold.spec.victim_node).is_some();
+        let awaits_request = is_unrequested(hold)
+            && !hold.status.phase.is_released()
+            && victim.is_some_and(|victim| active_other_end(victim, input.now).is_none());
+        if is_terminated_by_karpenter && awaits_request {
+            hold.to_mut().status.last_requested_at = Some(input.now);
+        }
+    }
 }
 
 /// Sets or renews the leases of ready, held pods that have a replacement and that Karpenter waits to evict, if Belay

@@ -164,7 +164,7 @@ pub(super) fn release(
 }
 
 /// Completes a released hold whose pod was not evicted, once its drain is over. If the node's removal triggers
-/// proactive handovers (`trigger: OnDoom`), the hold remains released until that removal has been canceled, which
+/// proactive handovers, the hold remains released until that removal has been canceled, which
 /// prevents another one.
 pub(super) fn complete_if_not_evicted(
     input: &Input<'_>,

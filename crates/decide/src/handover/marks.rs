@@ -9,7 +9,8 @@
 //!
 //! The pod is returned immediately if its hold is deleted, its ReplicaSet is scaled to zero or protection is disabled.
 //! It is also returned immediately if the hold ends because the replacement is rejected, so that the ReplicaSet
-//! observes the eviction. An abandoned drain does not return the pod while its replacement makes progress.
+//! observes the eviction. An abandoned drain does not return the pod while its replacement makes progress. On a node with
+//! a deadline, the end of the hold returns no replaced pod, because the ReplicaSet could delete the replacement.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -20,6 +21,7 @@ use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
 use crate::action::Action;
+use crate::drain::is_unrequested;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{HoldMark, PodView};
@@ -115,10 +117,14 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     // If its ReplicaSet was scaled to zero or deleted, returning the pod gets it deleted like that set's other pods.
     let is_unwanted = victim.is_detached() && desired_pods(workload, victim) == 0;
     let marked_until = marked_until(hold, released_at);
-    if input.now >= marked_until || is_unwanted || !victim.is_active() {
+    let is_over =
+        input.now >= marked_until && !awaits_node_termination(input, workload, hold, victim);
+    if is_over || is_unwanted || !victim.is_active() {
         return Some(unmark(victim));
     }
-    plan.wake(marked_until);
+    if input.now < marked_until {
+        plan.wake(marked_until);
+    }
 
     let released = ReleasedPod {
         workload,
@@ -137,6 +143,19 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     } else {
         None
     }
+}
+
+/// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier.
+fn awaits_node_termination(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+) -> bool {
+    input.protection.is_some()
+        && victim.is_detached()
+        && workload.final_deadline(&hold.spec).is_some()
+        && is_still_replaced(workload, victim, input.now)
 }
 
 /// Returns the write that removes the pod's marks, and returns a detached pod to its ReplicaSet.
@@ -219,6 +238,10 @@ impl ReleasedPod<'_> {
         self.hold.status.outcome == Some(Outcome::HandedOver)
     }
 
+    fn has_node_deadline(&self) -> bool {
+        self.workload.final_deadline(&self.hold.spec).is_some()
+    }
+
     fn is_node_terminating(&self) -> bool {
         self.workload
             .final_deadline(&self.hold.spec)
@@ -247,20 +270,23 @@ impl ReleasedPod<'_> {
     }
 
     /// A user's canceled drain of a node that Karpenter has only tainted looks like a managed Karpenter. A pod without a
-    /// replacement is therefore evicted only for a known user name.
+    /// replacement is therefore evicted only for a known user name, or from a node with a deadline.
     fn would_karpenter_evict(&self) -> bool {
         let is_known_client = evictors::recognize(&self.hold.spec.evictor) == Some(&KARPENTER);
-        self.is_drained_by_karpenter() && (is_known_client || self.is_handed_over())
+        self.is_drained_by_karpenter()
+            && (is_known_client || self.is_handed_over() || self.has_node_deadline())
     }
 
     fn has_lease(&self) -> bool {
         do_not_disrupt::running_lease_end(self.pod, self.now).is_some()
     }
 
-    /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting.
+    /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting, or that only the node's
+    /// deadline would cause.
     fn is_protected_from_karpenter(&self) -> bool {
+        let is_early = is_unrequested(self.hold) && self.has_node_deadline();
         do_not_disrupt::active_other_end(self.pod, self.now).is_some()
-            && self.is_drained_by_karpenter()
+            && (self.is_drained_by_karpenter() || is_early)
             && !is_drained(self.pod)
     }
 
@@ -277,14 +303,23 @@ pub fn is_drained(pod: &PodView) -> bool {
     matches!(pod.hold_mark, Some(HoldMark::Drained { .. }))
 }
 
-/// Returns whether a pod should have been evicted or returned by now.
-pub fn is_overdue(pod: &PodView, hold: Option<&HoldView>, now: Timestamp) -> bool {
+/// Returns whether a pod should have been evicted or returned by now. It can remain until its node's deadline.
+pub fn is_overdue(
+    pod: &PodView,
+    hold: Option<&HoldView>,
+    node_deadline: Option<Timestamp>,
+    now: Timestamp,
+) -> bool {
     if let Some(HoldMark::Drained { since }) = pod.hold_mark {
         return pod.is_active() && now.as_second() - since > DRAIN_OVERDUE_SECONDS;
     }
     pod.is_detached()
         && pod.is_active()
-        && hold.is_none_or(|hold| now.duration_since(hold.spec.deadline) > LINGER)
+        && hold.is_none_or(|hold| {
+            let deadline =
+                node_deadline.map_or(hold.spec.deadline, |at| at.max(hold.spec.deadline));
+            now.duration_since(deadline) > LINGER
+        })
 }
 
 #[cfg(test)]

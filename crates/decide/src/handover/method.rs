@@ -14,8 +14,10 @@ use std::borrow::Cow;
 use jiff::Timestamp;
 
 use super::plan::{Input, Plan};
+use super::proactive;
 use super::situation::Workload;
 use crate::action::Action;
+use crate::drain::is_unrequested;
 use crate::policy::{AutoReason, Mode, Protection, Settings, default_mode};
 use crate::view::hold::{HoldStatus, HoldView};
 
@@ -122,6 +124,13 @@ pub(super) fn fall_back(
     plan: &Plan,
 ) -> Option<Plan> {
     if !settings.is_auto || has_fallen_back(settings) || workload.has_detached_pod() {
+        return None;
+    }
+    let has_protected_pod = input.holds.iter().any(|(hold, victim)| {
+        is_unrequested(hold)
+            && victim.is_some_and(|pod| proactive::requires_detach(settings, pod, input.now))
+    });
+    if has_protected_pod {
         return None;
     }
     let reason = failure_of_method(input, plan)?;

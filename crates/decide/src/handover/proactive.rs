@@ -1,13 +1,15 @@
 //! Proactive handovers, which start when a pod's node is being removed and before any eviction is requested.
 //!
-//! They require `trigger: OnDoom`. Some node removal signals flap, so a signal must first be stable for a while. The
-//! pod then gets a hold, which is handled like the hold of a requested eviction. If the signal disappears before the
-//! handover has started, the hold is deleted.
+//! A node's deadline starts them with every trigger, because the request can come too late or never. Any other signal
+//! requires `trigger: OnDoom`. Some signals flap, so such a signal must first be stable for a while. The pod then gets a
+//! hold, which is handled like the hold of a requested eviction. If the signal disappears before the handover has
+//! started, the hold is deleted.
 //!
 //! # Events
 //!
 //! - `NodeAboutToGo` (Normal, Hold, workload): A pod's node is being removed, so Belay starts a handover before any
-//!   eviction (`trigger: OnDoom`). The message includes the node and the signal. No action is needed.
+//!   eviction. The node has a deadline, or the policy has `trigger: OnDoom`. The message includes the node and the
+//!   signal. No action is needed.
 //! - `NodeStays` (Normal, Withdraw, workload): The node removal signal disappeared before the handover changed
 //!   anything, so Belay deleted the hold. The pod remains protected. No action is needed.
 //! - `HandoverPutOff` (Normal, Withdraw, workload): No surge pod was available by the deadline, and no client has
@@ -16,9 +18,11 @@
 
 use std::ops::ControlFlow;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
+use super::do_not_disrupt::active_other_end;
 use super::plan::{Input, Plan};
+use super::progress::later;
 use super::{Situation, Workload, situation};
 use crate::action::{Action, Event, Reference};
 use crate::answer::format_time;
@@ -45,7 +49,7 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
         return ControlFlow::Break(());
     }
 
-    if settings.trigger == Trigger::OnNodeRemoval && workload.supported(settings).is_ok() {
+    if workload.supported(settings).is_ok() {
         plan_proactive_holds(input, workload, settings, plan);
     }
     ControlFlow::Continue(())
@@ -59,16 +63,18 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
 fn effective_removal<'a>(
     input: &Input<'_>,
     workload: &Workload<'a>,
-    mode: Mode,
+    settings: &Settings,
     node: &str,
 ) -> Option<&'a NodeRemoval> {
     let removal = workload.node_removals.get(node)?;
 
-    let is_cordon_with_recreate =
-        removal.only_cordoned && workload.deployment.strategy == Strategy::Recreate;
-    let accepts_soft_signals = mode == Mode::Scale && input.rules.soft_signals;
-    let is_ignored = removal.is_own_command()
-        || is_cordon_with_recreate
+    let is_recreate = workload.deployment.strategy == Strategy::Recreate;
+    let is_trigger =
+        settings.trigger == Trigger::OnNodeRemoval || (removal.until().is_some() && !is_recreate);
+    let accepts_soft_signals = settings.mode == Mode::Scale && input.rules.soft_signals;
+    let is_ignored = !is_trigger
+        || removal.is_own_command()
+        || (removal.only_cordoned && is_recreate)
         || (removal.soft && !accepts_soft_signals);
     if is_ignored {
         return None;
@@ -81,12 +87,17 @@ pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
     let Some((workload, settings)) = input.protected_workload() else {
         return false;
     };
-    settings.trigger == Trigger::OnNodeRemoval
-        && effective_removal(input, workload, settings.mode, node).is_some()
+    effective_removal(input, workload, settings, node).is_some()
+}
+
+/// Returns whether only a node's deadline starts the handover, and the method must not remove the pod because of its
+/// `do-not-disrupt`. Only Detach leaves the removal to Karpenter.
+pub(super) fn requires_detach(settings: &Settings, pod: &PodView, now: Timestamp) -> bool {
+    settings.trigger != Trigger::OnNodeRemoval && active_other_end(pod, now).is_some()
 }
 
 /// Creates holds for the pods that need a handover, once their node's removal signal is stable or sets a deadline.
-/// Creates none while a [failed attempt](is_failed_proactive_hold) blocks them, or after the node's deadline.
+/// Creates none after the node's deadline. A [failed attempt](is_failed_proactive_hold) blocks those on nodes without one.
 fn plan_proactive_holds(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -97,38 +108,36 @@ fn plan_proactive_holds(
         .holds
         .iter()
         .any(|(hold, victim)| is_failed_proactive_hold(hold) && !outlived_drain(hold, *victim));
-    if has_failed_attempt {
-        return;
-    }
 
-    let mut pods: Vec<_> = workload
-        .pods
-        .iter()
-        .filter(|pod| needs_handover(input, workload, pod, settings.mode))
-        .collect();
+    let mut pods = workload.pods.clone();
     pods.sort_by_key(|pod| &pod.name);
 
     for pod in pods {
         let Some(node) = pod.node.as_deref() else {
             continue;
         };
-        let Some(removal) = effective_removal(input, workload, settings.mode, node) else {
+        let Some(removal) = effective_removal(input, workload, settings, node) else {
             continue;
         };
-        if has_replacement_landed_on(input, node, pod) {
+        let node_deadline = workload.node_deadline(node);
+        if (has_failed_attempt && node_deadline.is_none())
+            || !needs_handover(input, workload, pod, settings.mode)
+            || has_replacement_landed_on(input, node, pod)
+        {
+            continue;
+        }
+        if settings.mode != Mode::Detach && requires_detach(settings, pod, input.now) {
             continue;
         }
 
-        let start_at = start_time(input, removal);
+        let start_at = start_time(input, settings, removal, node_deadline);
         if input.now < start_at {
             plan.wake(start_at);
             continue;
         }
 
         let timeout = deadline(input.now, settings.readiness_deadline_seconds);
-        let deadline = workload
-            .node_deadline(node)
-            .map_or(timeout, |until| until.min(timeout));
+        let deadline = node_deadline.map_or(timeout, |until| until.min(timeout));
         if input.now < deadline {
             let mut steps = delete_earlier_holds(input, pod);
             steps.extend(create_proactive_hold(
@@ -139,16 +148,23 @@ fn plan_proactive_holds(
     }
 }
 
-/// Returns when a removal signal has been present for long enough to start a handover.
-fn start_time(input: &Input<'_>, removal: &NodeRemoval) -> Timestamp {
-    // With a notice period, there is no time to wait for the signal to stabilize.
-    if removal.until().is_some() {
-        return removal.since;
+/// Returns when a removal signal starts a handover.
+fn start_time(
+    input: &Input<'_>,
+    settings: &Settings,
+    removal: &NodeRemoval,
+    node_deadline: Option<Timestamp>,
+) -> Timestamp {
+    match node_deadline {
+        None => later(removal.since, input.rules.signal_stability),
+        // With a deadline, there is no time to wait for the signal to stabilize.
+        Some(_) if settings.trigger == Trigger::OnNodeRemoval => removal.since,
+        // The pod remains for as long as its handover still gets the whole timeout.
+        Some(deadline) => {
+            let timeout = SignedDuration::from_secs(settings.readiness_deadline_seconds.into());
+            deadline.saturating_sub(timeout).unwrap_or(Timestamp::MIN)
+        }
     }
-    removal
-        .since
-        .saturating_add(input.rules.signal_stability)
-        .unwrap_or(removal.since)
 }
 
 /// Returns whether the handover of another pod than `pod` started on `node`, and its replacement is there too.
@@ -174,8 +190,8 @@ fn delete_earlier_holds(input: &Input<'_>, pod: &PodView) -> Vec<Action> {
 /// Returns whether this hold is a proactive handover that failed or was abandoned.
 ///
 /// Another attempt would probably fail too (no node fits the replacement, or only one that is also being removed), and
-/// each attempt would be another restart. No proactive handover starts while such a hold exists, unless its pod has
-/// [outlived the drain](outlived_drain). Evictions are still held.
+/// each attempt would be another restart. While such a hold exists, only a node's deadline starts a proactive
+/// handover, unless the hold's pod has [outlived the drain](outlived_drain). Evictions are still held.
 fn is_failed_proactive_hold(hold: &HoldView) -> bool {
     let outcome = hold.status.outcome;
     hold.spec.trigger == HoldTrigger::NodeRemoval
@@ -189,7 +205,7 @@ fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
 }
 
 /// Returns whether a restart put the replacement on the held pod's node, and that node's removal has not been canceled
-/// since. This applies only with `trigger: OnDoom`.
+/// since. This applies only if the node's removal can start a handover.
 ///
 /// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
 /// this, so it is not deleted in the meantime.
@@ -197,8 +213,9 @@ pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool 
     let Some((workload, settings)) = input.protected_workload() else {
         return false;
     };
-    let restarts_proactively =
-        settings.mode == Mode::Restart && settings.trigger == Trigger::OnNodeRemoval;
+    let restarts_proactively = settings.mode == Mode::Restart
+        && (settings.trigger == Trigger::OnNodeRemoval
+            || is_triggered_by_node(input, &hold.spec.victim_node));
     let is_replacement_on_same_node = |pod: &PodView| {
         pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid
     };

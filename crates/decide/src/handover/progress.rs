@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::awaited::Awaited;
 use super::min_ready;
 use super::plan::Outlook;
-use super::situation::{Replacement, Workload};
+use super::situation::Workload;
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Settings};
 use crate::view::{Gate, PodPhase, PodView, STALL_WAIT, Starting};
 
@@ -73,22 +73,6 @@ impl Handover<'_> {
             .is_some_and(|pod| pod.unschedulable || starting(pod).gate == Some(Gate::Scheduling))
     }
 
-    /// Returns whether the containers of the replacement pod have run.
-    pub(super) fn has_replacement_started(&self) -> bool {
-        match self.awaited {
-            Awaited::Turn => true,
-            // A pod that was already broken is not the surge pod.
-            Awaited::SurgePod {
-                replacement: Replacement::NotReady(pod),
-                ..
-            } => pod.created_at >= self.requested_at,
-            _ => self
-                .awaited
-                .pod()
-                .is_some_and(|pod| pod.phase == PodPhase::Running),
-        }
-    }
-
     /// Returns the time by which Belay, an autoscaler or a Kubernetes controller must have taken the next step, or
     /// `None` if the replacement pod exists.
     fn step_progresses_until(&self) -> Option<Timestamp> {
@@ -145,7 +129,8 @@ impl Handover<'_> {
 
         // A load balancer opens a readiness gate, so the held pod's startup does not show how long that takes.
         let has_readiness_gate = starting.gate == Some(Gate::Readiness);
-        let requests_long_wait = timeout > DEFAULT_READINESS_DEADLINE_SECONDS;
+        // A last pod is kept without progress too, and its stall must be reported.
+        let requests_long_wait = timeout > DEFAULT_READINESS_DEADLINE_SECONDS && !self.is_last_pod;
         if !has_readiness_gate
             && !requests_long_wait
             && let Some(allowance) = self.workload.startup_allowance(self.victim)

@@ -8,8 +8,8 @@ use std::borrow::Cow;
 
 use super::plan::{Input, Plan};
 use super::{
-    churn, deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart,
-    revisions, scale, wait,
+    backoff, churn, deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive,
+    restart, revisions, scale, wait,
 };
 use crate::action::Action;
 use crate::policy::{Mode, Protection};
@@ -25,7 +25,8 @@ pub fn reconcile(original: &Input<'_>) -> Plan {
         ..original.clone()
     };
 
-    let adjusted_holds = deadlines::adjusted(&input);
+    let mut adjusted_holds = deadlines::adjusted(&input);
+    do_not_disrupt::assume_requests(&input, &mut adjusted_holds);
     input.holds = oldest_first(&adjusted_holds);
 
     plan_writes(&input, original)
@@ -77,6 +78,7 @@ fn plan_writes(input: &Input<'_>, original: &Input<'_>) -> Plan {
             return switch;
         }
         wait::reconcile(input, workload, settings, &mut plan);
+        backoff::reconcile(input, workload, settings, &mut plan);
     }
 
     // The marks and leases of held pods depend on which holds the plan releases, and which replacements it starts.

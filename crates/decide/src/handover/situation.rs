@@ -179,9 +179,29 @@ impl<'a> Workload<'a> {
             .first()
             .map(|pod| pod.shutdown.group)
             .unwrap_or_default();
-        self.node_removals
-            .get(node)?
-            .until_for(self.deployment.template.grace_period_seconds, group)
+        let removal = self.node_removals.get(node)?;
+
+        let before_notice_ends = self.grace_before_notice_ends(node, removal.since);
+        node_removal::earlier(
+            removal.notice_end_for(before_notice_ends, group),
+            removal.grace_deadline_for(self.deployment.template.grace_period_seconds),
+        )
+    }
+
+    /// Returns the grace period that a notice period reserves for the workload's pods on `node`. It is shorter if they are
+    /// its last pods. A pod that became ready after `noticed_at` is ignored, so that a replacement moves no deadline.
+    pub fn grace_before_notice_ends(&self, node: &str, noticed_at: Timestamp) -> Option<i64> {
+        let seconds = self.deployment.template.grace_period_seconds?;
+
+        let has_pod_elsewhere = self.active_pods().any(|pod| {
+            let other_node = pod.node.as_deref().filter(|other| *other != node);
+            self.is_stable_node(other_node) && pod.ready_since.is_some_and(|at| at < noticed_at)
+        });
+        if has_pod_elsewhere {
+            Some(seconds)
+        } else {
+            Some(seconds.min(node_removal::LAST_POD_GRACE_SECONDS))
+        }
     }
 
     /// Like [`Self::node_deadline`] for a hold's node, but also limited by the client that started the hold.
@@ -190,7 +210,7 @@ impl<'a> Workload<'a> {
             &hold.evictor,
             hold.tainted_by,
             hold.requested_at,
-            self.deployment.template.grace_period_seconds,
+            self.grace_before_notice_ends(&hold.victim_node, hold.requested_at),
         );
         node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
     }
@@ -376,9 +396,13 @@ pub(super) fn replacement_state(
 
 /// Describes a replacement pod's state, followed by the reason from the scheduler or the kubelet.
 fn describe_pod(pod: &PodView, state: &str) -> String {
+    let name = match &pod.node {
+        Some(node) => format!("{} on node {node}", pod.name),
+        None => pod.name.to_string(),
+    };
     match &pod.problem {
-        Some(problem) => format!("replacement pod {} {state} ({problem})", pod.name),
-        None => format!("replacement pod {} {state}", pod.name),
+        Some(problem) => format!("replacement pod {name} {state} ({problem})"),
+        None => format!("replacement pod {name} {state}"),
     }
 }
 
@@ -465,7 +489,7 @@ impl<'a> Replacement<'a> {
                 } else {
                     String::new()
                 };
-                format!("replacement pod {} is not available yet{wait}", pod.name)
+                describe_pod(pod, &format!("is not available yet{wait}"))
             }
             Self::OnLeavingNode(pod) => format!(
                 "replacement pod {} is on node {}, which is also being removed; uncordon a node, or wait for that pod to move",

@@ -3,5 +3,6 @@
 mod ending;
 mod leaving;
 mod min_ready;
+mod node_deadline;
 mod restart;
 mod situation;

@@ -12,7 +12,7 @@ use super::plan::{Input, Outlook, Plan};
 use super::progress::{Handover, later};
 pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
-use super::{deadlines, hold_status, outlook, step};
+use super::{deadlines, hold_status, last_pod, outlook, step};
 use crate::drain::is_unrequested;
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, OnBlocked, Settings, Unsupported};
 use crate::view::PodView;
@@ -38,8 +38,10 @@ pub struct Evidence {
     pub budget_denies: bool,
     /// The workload has no other available pod that is not released.
     pub is_last_pod: bool,
-    /// The replacement's containers have run. It may be waiting for the held pod, as a leader or a lock holder does.
-    pub has_replacement_started: bool,
+    /// An autoscaler is removing the pod's node. It also adds nodes for unschedulable pods.
+    pub has_autoscaler: bool,
+    /// The pod's node terminates without waiting for its pods.
+    pub has_node_deadline: bool,
     /// Another pod that was evicted from the node has been unschedulable for [`STALL_WAIT`].
     pub is_neighbor_stranded: bool,
     /// The scheduler has rejected the replacement, or a scheduling gate holds it.
@@ -56,6 +58,11 @@ impl Evidence {
     /// Returns whether the replacement can get a node only after a pod of its workload has been evicted.
     fn blocks_itself(&self) -> bool {
         self.is_unschedulable && self.is_excluded_by_own_pods
+    }
+
+    /// Returns whether the hold delays the return of a node that another pod is waiting for.
+    fn harms_neighbor(&self) -> bool {
+        self.is_neighbor_stranded && !self.has_autoscaler && !self.has_node_deadline
     }
 }
 
@@ -80,11 +87,9 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
 
     let can_start = !evidence.is_unschedulable
         || evidence.expects_capacity
+        || evidence.has_autoscaler
         || evidence.deadline_seconds > DEFAULT_READINESS_DEADLINE_SECONDS;
-    let protects_last_pod = evidence.is_last_pod
-        && can_start
-        && !evidence.has_replacement_started
-        && !evidence.is_neighbor_stranded;
+    let protects_last_pod = evidence.is_last_pod && can_start && !evidence.harms_neighbor();
     protects_last_pod.then_some(WaitReason::LastPod)
 }
 
@@ -104,13 +109,17 @@ fn is_last_pod(
 impl Handover<'_> {
     fn evidence(&self, outlook: Outlook, now: Timestamp) -> Evidence {
         let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
+        let node = self.victim.node.as_deref();
+        let removal = node.and_then(|node| self.workload.node_removals.get(node));
+
         Evidence {
             policy_waits: self.settings.on_blocked == OnBlocked::Wait,
             is_rejected: false,
             makes_progress: now < self.progresses_until(outlook, now) && !is_restart_denied,
             budget_denies: outlook.budget_denies,
             is_last_pod: self.is_last_pod,
-            has_replacement_started: self.has_replacement_started(),
+            has_autoscaler: removal.is_some_and(|removal| removal.is_by_autoscaler()),
+            has_node_deadline: removal.is_some_and(|removal| removal.until().is_some()),
             is_neighbor_stranded: outlook.is_neighbor_stranded(now),
             is_unschedulable: self.is_replacement_unschedulable(),
             expects_capacity: outlook.is_node_being_added || outlook.is_node_returning,
@@ -217,6 +226,7 @@ pub(super) fn reconcile(
             WaitDecision::Continue(reason) => {
                 waiting.wake_when_evidence_changes(outlook, plan);
                 plan.set_wait(hold, HoldWait { reason, since });
+                last_pod::report_stall(&waiting.handover, hold, reason, plan, now);
             }
             WaitDecision::Release(message) => {
                 waiting.release(message, plan);
@@ -351,10 +361,7 @@ fn describe_stall(evidence: Evidence) -> &'static str {
         "the handover made no progress, because the workload's own pod anti-affinity excludes every node; to wait anyway, set onBlocked: Wait"
     } else if !evidence.is_last_pod {
         "the handover made no progress, and other pods are available"
-    } else if evidence.has_replacement_started {
-        "the replacement pod did not become ready in time, and may be waiting for this pod; if it starts slowly, add a \
-         startup probe"
-    } else if !evidence.is_neighbor_stranded {
+    } else if !evidence.harms_neighbor() {
         "the handover made no progress, and the replacement pod is not expected to be scheduled; to wait anyway, set onBlocked: Wait"
     } else {
         "the handover made no progress, and a pod that was evicted from the same node is unschedulable"

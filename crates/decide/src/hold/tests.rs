@@ -312,7 +312,7 @@ fn denial_includes_replacement_name_and_deadline() {
             .held()
             .expect("the eviction should be held")
             .message,
-        "belay: holding web-7d9f8c5b6d-x2x4v: replacement pod web-58c6f7d9b8-q9m2k is not available yet \
+        "belay: holding web-7d9f8c5b6d-x2x4v: replacement pod web-58c6f7d9b8-q9m2k on node node-2 is not available yet \
          (minReadySeconds: 30); released by 14:05:10Z at the latest"
     );
 }
@@ -672,8 +672,9 @@ fn denial_includes_the_reason_why_the_replacement_does_not_start() {
     let scene = Scene::starting()
         .with(|scene| scene.replacement().problem = Some("container web: ErrImagePull".into()));
     let answer = Case::new(scene).decide().answer;
-    let expected =
-        format!("replacement pod {REPLACEMENT} cannot start (container web: ErrImagePull)");
+    let expected = format!(
+        "replacement pod {REPLACEMENT} on node node-2 cannot start (container web: ErrImagePull)"
+    );
     assert_eq!(answer.held().map(|held| &held.awaited), Some(&expected));
 }
 

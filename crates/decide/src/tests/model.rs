@@ -10,8 +10,8 @@
 //! - [`users`]: changes by users and their tools.
 //! - [`invariants`]: the checks after every step.
 //!
-//! [`histories`] tests random histories, [`drains`] tests histories without failures, and [`regressions`] contains
-//! specific histories that random testing found.
+//! [`histories`] tests random histories, [`drains`] tests histories without failures, and [`last_pod`] tests those with a
+//! failing replacement. [`regressions`] contains specific histories that random testing found.
 //!
 //! Time is a counter of seconds that the history advances. Nothing sleeps or reads a clock.
 
@@ -21,6 +21,7 @@ mod drains;
 mod histories;
 mod invariants;
 mod kubernetes;
+mod last_pod;
 mod regressions;
 mod users;
 
@@ -30,6 +31,7 @@ use belay::{Leader, Replica};
 use cluster::{Api, ClusterState};
 use invariants::Invariants;
 
+use crate::handover::plan::Outlook;
 use crate::policy::OnFailure;
 use crate::view::hold::HoldSpec;
 
@@ -55,6 +57,8 @@ struct World {
     /// Seconds that a newly created pod takes to become ready. `None` if it never does.
     startup: Option<i64>,
     api: Api,
+    /// What a leader reads about the rest of the cluster.
+    outlook: Outlook,
     /// The objects after every step so far. A cache can show any of these states.
     history: Vec<ClusterState>,
     replicas: [Replica; 2],
@@ -69,6 +73,7 @@ impl World {
             api: Api::new(&config),
             config,
             time: 0,
+            outlook: Outlook::default(),
             startup: Some(0),
             history: Vec::new(),
             replicas: Default::default(),

@@ -70,7 +70,7 @@ pub enum HoldTrigger {
     /// A client called the Eviction API for the pod.
     #[default]
     Eviction,
-    /// The pod's node is about to be removed, and the policy has `trigger: OnDoom`.
+    /// The pod's node is about to be removed, and it has a deadline or the policy has `trigger: OnDoom`.
     NodeRemoval,
     /// A `lifecycle.k8s.io` EvictionRequest targets the pod.
     EvictionRequest,
@@ -184,7 +184,7 @@ pub struct HoldWait {
 pub enum WaitReason {
     /// The replacement pod makes progress, or a handover ahead of this one does.
     Progress,
-    /// The pod is the workload's last available pod, and its replacement has not started but can expect a node.
+    /// The pod is the workload's last available pod, and its replacement has a node or can expect one.
     LastPod,
     /// A PodDisruptionBudget would deny the eviction even without the handover.
     Budget,

@@ -31,6 +31,8 @@ pub struct Starting {
     pub is_nominated: bool,
     /// The kubelet cannot start a container, or a container keeps crashing.
     pub is_failing: bool,
+    /// A container has crashed, and the kubelet delays its restart.
+    pub is_backing_off: bool,
     /// The init container that is running. A sidecar is not included.
     pub init_container: Option<Box<str>>,
     pub gate: Option<Gate>,

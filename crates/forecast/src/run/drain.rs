@@ -440,9 +440,14 @@ impl Run<'_> {
             return;
         };
 
+        let denial = self.protection(pod).map_or(denial, Denial::Protected);
         self.report_denials(node, &[(pod, denial)]);
         self.fail_drain(node);
-        self.delete_denied(pod, Cause::Forced);
+        if self.replica(pod).is_replaced {
+            self.remove_replaced(pod);
+        } else {
+            self.delete_denied(pod, Cause::Forced);
+        }
     }
 
     fn delete_denied(&mut self, pod: PodIndex, cause: Cause) {

@@ -135,16 +135,27 @@ impl Run<'_> {
 
     /// Removes a held pod whose replacement is available. If its budgets prevent that, it is released instead.
     pub(super) fn complete_handover(&mut self, pod: PodIndex) {
+        if !self.denied.get(pod).is_some_and(Denial::has_surge_pod) {
+            return;
+        }
+
+        if self.protection(pod).is_some() {
+            self.replica_mut(pod).is_replaced = true;
+        } else if self.is_handover_denied(pod) {
+            self.release_handover(pod);
+        } else {
+            self.remove_replaced(pod);
+        }
+    }
+
+    /// Removes a held pod, and lets its available replacement take its place.
+    pub(super) fn remove_replaced(&mut self, pod: PodIndex) {
         let Some(Denial::Handover {
             surge: Some(node), ..
         }) = self.denied.get(pod)
         else {
             return;
         };
-        if self.is_handover_denied(pod) {
-            self.release_handover(pod);
-            return;
-        }
 
         let inventory = self.inventory;
         self.start_termination(pod, Cause::HandedOver);
@@ -206,6 +217,11 @@ impl Run<'_> {
 
     /// Ends a hold without a handover, and continues the eviction with the budgets.
     pub(super) fn release_handover(&mut self, pod: PodIndex) {
+        // No client requests the eviction of a protected pod.
+        if self.protection(pod).is_some() {
+            return;
+        }
+
         self.cancel_handover(pod);
         self.set_outcome(pod, PodOutcome::Waits);
         self.check_budgets(pod);
@@ -232,7 +248,9 @@ impl Run<'_> {
         }
 
         self.denied.set(pod, Denial::handover_until(deadline));
-        self.replica_mut(pod).is_certain = false;
+        let replica = self.replica_mut(pod);
+        replica.is_certain = false;
+        replica.is_replaced = false;
         self.release_surge_quota(pod);
         true
     }

@@ -107,6 +107,8 @@ pub(super) struct Replica {
     pub(super) held_since: Option<u64>,
     /// The replacement of the pod's handover has found no node.
     pub(super) is_surge_unschedulable: bool,
+    /// The replacement of the pod's handover is available, but `do-not-disrupt` keeps the pod.
+    pub(super) is_replaced: bool,
     /// When the pod's hold is checked next.
     pub(super) hold_check: Option<u64>,
     /// The removal of the previous pod.
@@ -137,6 +139,7 @@ impl Replica {
         self.generation += 1;
         self.removal = Some(removal);
         self.is_surge_unschedulable = false;
+        self.is_replaced = false;
         self.held_since = None;
         self.hold_check = None;
         self.awaits_members_since = None;

@@ -80,7 +80,9 @@ impl Run<'_> {
                 let second = match wait::reason(&self.evidence(pod)) {
                     None => self.now,
                     Some(WaitReason::Progress) => self.progresses_until(pod),
-                    Some(WaitReason::LastPod) => self.neighbor_stranded_at(pod)?,
+                    Some(WaitReason::LastPod) => {
+                        self.neighbor_stranded_at(pod).filter(|at| *at > self.now)?
+                    }
                     Some(WaitReason::Budget | WaitReason::Policy) => return None,
                 };
                 (second < deadline).then_some(second)
@@ -97,9 +99,11 @@ impl Run<'_> {
         let makes_progress = self.now < self.progresses_until(pod);
 
         Evidence {
-            policy_waits: self
-                .handover_of(pod)
-                .is_some_and(|handover| !handover.ends_if_blocked),
+            // A hold without an eviction request delays no drain, so no stall ends it.
+            policy_waits: self.protection(pod).is_some()
+                || self
+                    .handover_of(pod)
+                    .is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
             budget_denies: self.is_denied_by_budgets(pod),
             is_last_pod: self.is_last_pod(pod),
@@ -109,10 +113,9 @@ impl Run<'_> {
                 && self.state.has_self_anti_affinity(pod)
                 && self.usable_nodes(pod).is_empty(),
             deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
-            has_replacement_started: matches!(
-                self.denied.get(pod),
-                Some(Denial::Handover { surge: Some(_), .. })
-            ),
+            has_autoscaler: self
+                .drain_of(pod)
+                .is_some_and(|drain| drain.strategy.uses_node_pools || drain.strategy.scales_down),
             is_neighbor_stranded: !makes_progress
                 && self
                     .neighbor_stranded_at(pod)
@@ -122,7 +125,10 @@ impl Run<'_> {
     }
 
     fn is_last_pod(&self, pod: PodIndex) -> bool {
-        self.health.ready_pods(self.inventory.pod(pod).workload) <= 1
+        // A replacement on the drained node does not complete every handover, but it serves.
+        let has_serving_replacement = self.inventory.becomes_ready(pod)
+            && self.denied.get(pod).is_some_and(Denial::has_surge_pod);
+        self.health.ready_pods(self.inventory.pod(pod).workload) <= 1 && !has_serving_replacement
     }
 
     /// Returns whether the pod's replacement could use a cordoned node other than the pod's own.

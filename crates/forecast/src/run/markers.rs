@@ -27,6 +27,7 @@ impl Run<'_> {
                     let seconds = until.duration_since(self.time()).as_secs().unsigned_abs();
                     self.schedule(self.now + seconds.max(1), pod, EventKind::ProtectionEnds);
                 }
+                self.schedule_early_handover(pod);
             }
             Treatment::RemovedWithNode(_) => self.remove(pod, Cause::Forced),
             Treatment::Evicted | Treatment::Skipped => return false,
@@ -63,6 +64,14 @@ impl Run<'_> {
         let can_end =
             protection.until.is_some() || has_duration || !self.inventory.runs_indefinitely(pod);
         self.report(pod, reason, node, !can_end && self.replica(pod).is_certain);
+    }
+
+    /// Returns the marker that keeps the client from requesting the pod's eviction at this time.
+    pub(super) fn protection(&self, pod: PodIndex) -> Option<Protection> {
+        match self.treatment(pod) {
+            Treatment::Protected(protection) => Some(protection),
+            Treatment::Evicted | Treatment::Skipped | Treatment::RemovedWithNode(_) => None,
+        }
     }
 
     /// Returns what the client does with the pod, or with its latest replacement, at this time.

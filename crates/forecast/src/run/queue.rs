@@ -26,6 +26,8 @@ pub(super) enum EventKind {
     Retry,
     /// The duration of `do-not-disrupt` has elapsed.
     ProtectionEnds,
+    /// The node's deadline starts the handover of a pod with `do-not-disrupt`.
+    EarlyHandover,
     /// The hold of a busy rule reaches its deadline.
     BusyHoldEnds,
     /// Karpenter deletes the pod now, so that it terminates within the node's `terminationGracePeriod`.

@@ -3,10 +3,10 @@
 use belay_objects::Object;
 use serde_json::{Value, json};
 
-use super::{Cluster, DETACH, client, reasons, rows};
+use super::{Cluster, DETACH, SCALE, client, reasons, rows};
 use crate::FindingReason::{BudgetAllowsNone, DoNotDisrupt, NoReplicaLeft};
 use crate::NodeResult::{Blocked, Drained, Forced};
-use crate::{PodOutcome, WorkloadKind};
+use crate::{HandoverFacts, PodOutcome, WorkloadKind};
 
 fn annotated(value: &str) -> Value {
     // The forecast starts at 08:00.
@@ -167,6 +167,51 @@ fn hold_ends_30_seconds_before_the_termination_grace_period() {
             outcome == PodOutcome::HandedOver,
             is_handed_over,
             "{period}"
+        );
+    }
+}
+
+#[test]
+fn only_detach_replaces_a_pod_with_do_not_disrupt_before_the_termination_grace_period_ends() {
+    struct Case {
+        handover: HandoverFacts,
+        period: &'static str,
+        is_down: bool,
+    }
+    let case = |handover, period, is_down| Case {
+        handover,
+        period,
+        is_down,
+    };
+    // The replacement needs 10 seconds.
+    let cases = [
+        case(DETACH, "1h", false),
+        case(DETACH, "3m", false),
+        case(DETACH, "35s", true),
+        case(SCALE, "1h", true),
+    ];
+    for case in cases {
+        let mut cluster = Cluster {
+            pod_overrides: Some(annotated("true")),
+            ..Cluster::new(2)
+        }
+        .web(&[1])
+        .with(|facts| facts.pods[0].handover = Some(case.handover));
+        let claim = json!({"metadata": {"name": "claim"}, "spec": {"terminationGracePeriod": case.period},
+            "status": {"providerID": "n1"}});
+        cluster
+            .builder
+            .add_object(Object::NodeClaim(serde_json::from_value(claim).unwrap()));
+
+        let forecast = cluster.drain_with(client("karpenter"), &["n1"]);
+        let reasons: Vec<_> = forecast.findings.iter().map(|it| it.reason).collect();
+        assert_eq!(forecast.nodes[0].result, Forced);
+        assert!(reasons.contains(&DoNotDisrupt), "{reasons:?}");
+        assert_eq!(
+            reasons.contains(&NoReplicaLeft),
+            case.is_down,
+            "{}",
+            case.period
         );
     }
 }

@@ -56,10 +56,10 @@ impl Index {
 
     /// Counts the detached pods that should have been evicted or returned by now.
     pub fn overdue_detached_pods(&self, now: Timestamp) -> usize {
-        self.state
-            .read()
+        let state = self.state.read();
+        state
             .marked_pods()
-            .filter(|(pod, hold)| marks::is_overdue(pod, *hold, now))
+            .filter(|(pod, hold)| marks::is_overdue(pod, *hold, state.node_deadline(pod), now))
             .count()
     }
 }

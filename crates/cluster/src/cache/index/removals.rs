@@ -35,7 +35,7 @@ impl State {
         })
     }
 
-    fn node_deadline(&self, pod: &PodView) -> Option<Timestamp> {
+    pub(super) fn node_deadline(&self, pod: &PodView) -> Option<Timestamp> {
         let removal = self.node_removals.get(pod.node.as_ref()?)?;
         removal.until_for(Some(pod.shutdown.grace_seconds.into()), pod.shutdown.group)
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use belay_core::workload::{Parent, ParentKind};
 use belay_decide::busy::Rule;
 use belay_decide::handover::Workload;
+use belay_decide::handover::last_pod;
 use belay_decide::hold::Facts;
 use belay_decide::node_affinity::HandoverState;
 use belay_decide::policy::{
@@ -345,8 +346,8 @@ impl State {
         }
     }
 
-    /// Returns whether node removal can start a handover: the Deployment uses that trigger, and one of its pods is on a
-    /// node that is being removed or may be removed soon.
+    /// Returns whether node removal can start a handover: one of the Deployment's pods is on a node with a deadline. With
+    /// `trigger: OnDoom`, any node that is being removed or may be removed soon is enough.
     fn node_removal_can_start_handover(
         &self,
         deployment: &DeploymentView,
@@ -357,10 +358,14 @@ impl State {
             return false;
         }
 
-        let has_trigger = self
-            .protection(deployment, default)
-            .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
-        has_trigger && !self.workload(deployment).node_removals.is_empty()
+        let Some(protection) = self.protection(deployment, default) else {
+            return false;
+        };
+        let has_trigger = protection.settings.trigger == Trigger::OnNodeRemoval;
+        let removals = self.workload(deployment).node_removals;
+        removals
+            .values()
+            .any(|removal| has_trigger || removal.until().is_some())
     }
 
     /// Returns a Deployment or Rollout.
@@ -679,5 +684,24 @@ impl Index {
             .map(|hold| hold.spec.deadline)
             .min();
         (counts, earliest_deadline)
+    }
+
+    /// Counts the last available pods that have waited too long for their replacements.
+    pub fn last_pods_waiting(&self, now: Timestamp) -> usize {
+        let state = self.state.read();
+        let has_waited_too_long = |hold: &&HoldView| {
+            let Some(pod) = state.held_pod(hold).filter(|pod| pod.is_active()) else {
+                return false;
+            };
+            state.deployment_of(pod).is_some_and(|deployment| {
+                last_pod::has_waited_too_long(&state.workload(deployment), hold, pod, now)
+            })
+        };
+
+        let holds = state.holds.values().flat_map(HashMap::values);
+        holds
+            .filter(|hold| hold.spec.reason == HoldReason::Handover)
+            .filter(has_waited_too_long)
+            .count()
     }
 }

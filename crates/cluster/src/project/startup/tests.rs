@@ -84,6 +84,22 @@ fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping
             },
         ),
         (
+            json!({"containerStatuses": waiting("CrashLoopBackOff")}),
+            Starting {
+                is_failing: true,
+                is_backing_off: true,
+                ..since(10)
+            },
+        ),
+        (
+            json!({"containerStatuses": [{"name": "web", "restartCount": 6, "state": {"terminated": {"reason": "Error"}}}]}),
+            Starting {
+                is_failing: true,
+                is_backing_off: true,
+                ..since(10)
+            },
+        ),
+        (
             json!({"initContainerStatuses": [running("proxy", 20, 0)]}),
             since(20),
         ),

@@ -71,12 +71,21 @@ fn hold_of_cluster_autoscaler_reaches_its_deadline_and_outlasts_the_next_attempt
 #[test]
 fn detached_pod_is_overdue_without_a_hold_or_a_minute_after_its_deadline() {
     let mut scene = Scene::requested();
-    assert!(!is_overdue(&scene.pods[0], None, scene.now));
+    assert!(!is_overdue(&scene.pods[0], None, None, scene.now));
     scene.victim().hold_mark = Some(HoldMark::Detached { since: 0 });
     let (pod, hold) = (&scene.pods[0], scene.holds.first());
     assert_eq!(
-        [(None, 0), (hold, 660), (hold, 661)].map(|(hold, at)| is_overdue(pod, hold, after(at))),
+        [(None, 0), (hold, 660), (hold, 661)].map(|(hold, at)| is_overdue(
+            pod,
+            hold,
+            None,
+            after(at)
+        )),
         [true, false, true]
+    );
+    assert_eq!(
+        [960, 961].map(|at| is_overdue(pod, hold, Some(after(900)), after(at))),
+        [false, true]
     );
 }
 

@@ -588,7 +588,7 @@ fn deadline_shortened_by_notice_survives_leader_change() {
     let next = with_notice(waiting, after(60));
     assert_eq!(
         (deadlines(&next), next.plan().wake_at),
-        (vec![], Some(after(90))),
+        (vec![Some(after(90))], Some(after(90))),
         "the stored deadline still applies"
     );
 }

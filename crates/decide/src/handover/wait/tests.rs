@@ -195,7 +195,7 @@ fn hold_lasts_as_long_as_its_reason() {
     use WaitReason::{Budget, LastPod, Policy, Progress};
     let table: [(&str, i32, Change, (i64, WaitReason)); 22] = [
         ("never ready", 2, |_, _| {}, (60, Progress)),
-        ("waits for the last pod", 1, |_, _| {}, (60, Progress)),
+        ("waits for the last pod", 1, |_, _| {}, (600, LastPod)),
         (
             "slow held pod",
             2,
@@ -234,7 +234,7 @@ fn hold_lasts_as_long_as_its_reason() {
                     },
                 );
             },
-            (60, Progress),
+            (600, LastPod),
         ),
         (
             "minReadySeconds",
@@ -543,12 +543,16 @@ fn recreate_is_not_restarted_while_a_budget_denies_the_eviction() {
 
 #[test]
 fn restart_whose_pod_is_never_ready_is_rolled_back() {
-    // The hold stalls, or the client gives up while the policy waits.
+    // The hold harms a neighbor, or the client gives up while the policy waits.
+    let outlook = Outlook {
+        stranded_since: Some(START),
+        ..NO_HELP
+    };
     for (on_blocked, second) in [(OnBlocked::Release, 60), (OnBlocked::Wait, 600)] {
         let mut scene = Scene::starting().with(|scene| scene.settings().on_blocked = on_blocked);
         (scene.victim().startup, scene.replacement().phase) = (Startup::Took(5), PodPhase::Running);
         scene.now = after(second);
-        let actions = scene.settle_with(None, Some(NO_HELP));
+        let actions = scene.settle_with(None, Some(outlook));
         assert!(
             matches!(actions[..], [Action::PatchTemplate { slot: None, .. }]),
             "{on_blocked:?}: {actions:?}"

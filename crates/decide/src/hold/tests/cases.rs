@@ -281,7 +281,7 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
             "the new pod starts",
             Case::new(Scene::starting()),
             "ReplacementStarting",
-            "replacement pod web-58c6-y is starting",
+            "replacement pod web-58c6-y on node node-2 is starting",
         ),
         (
             "the new pod runs",
@@ -289,7 +289,7 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
                 Scene::starting().with(|scene| scene.replacement().phase = PodPhase::Running),
             ),
             "ReplacementNotReady",
-            "replacement pod web-58c6-y is not available yet",
+            "replacement pod web-58c6-y on node node-2 is not available yet",
         ),
         (
             "the new pod runs, and must be ready for a while",
@@ -298,13 +298,13 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
                 scene.deployment.min_ready_seconds = 30;
             })),
             "ReplacementNotReady",
-            "replacement pod web-58c6-y is not available yet (minReadySeconds: 30)",
+            "replacement pod web-58c6-y on node node-2 is not available yet (minReadySeconds: 30)",
         ),
         (
             "the new pod is ready, a second before minReadySeconds are over",
             Case::new(Scene::ready_for(29).with(|scene| scene.deployment.min_ready_seconds = 30)),
             "ReplacementNotAvailable",
-            "replacement pod web-58c6-y is not available yet (minReadySeconds: 30)",
+            "replacement pod web-58c6-y on node node-2 is not available yet (minReadySeconds: 30)",
         ),
         (
             "the new pod is available on a node that is also being removed",

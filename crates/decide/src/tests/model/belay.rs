@@ -226,7 +226,7 @@ impl World {
             ..HandoverRules::default()
         };
         let (workload, protection) = (Some(&workload), Some(&protection));
-        let outlook = Some(crate::handover::plan::Outlook::default());
+        let outlook = Some(self.outlook);
         reconcile(&Input {
             is_karpenter_outdated: None,
             workload,
@@ -355,6 +355,8 @@ impl World {
                 target.generation += 1;
                 self.api.deployment_written();
             }
+            // Only Cluster Autoscaler reads the mark of an attached pod.
+            Action::MarkPod { detach: None, .. } | Action::Event(_) => {}
             other @ (Action::PatchPod { .. }
             | Action::MarkPod { .. }
             | Action::SetDoNotDisrupt { .. }
@@ -371,7 +373,6 @@ impl World {
             | Action::Respond { .. }) => {
                 panic!("unexpected action for a Restart handover: {other:?}")
             }
-            Action::Event(_) => {}
         }
         true
     }

@@ -1,12 +1,13 @@
 //! Simulates the API server: objects, resource versions, and cached views of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use jiff::Timestamp;
 
 use super::Config;
 use crate::handover::Workload;
+use crate::node_removal::NodeRemoval;
 use crate::testing::deployment;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
@@ -68,6 +69,10 @@ pub(super) struct Api {
     pub(super) sets: Vec<ReplicaSet>,
     pub(super) pods: Vec<Pod>,
     pub(super) cordoned: BTreeSet<&'static str>,
+    /// The removal signals of `node-1`.
+    pub(super) removal: Option<NodeRemoval>,
+    /// A quota rejects all new pods.
+    pub(super) rejects_pods: bool,
     pub(super) holds: Vec<HoldView>,
     /// Source of resource versions and UIDs.
     counter: u64,
@@ -95,6 +100,8 @@ impl Api {
             sets: Vec::new(),
             pods: Vec::new(),
             cordoned: BTreeSet::new(),
+            removal: None,
+            rejects_pods: false,
             holds: Vec::new(),
             counter: 0,
         }
@@ -193,6 +200,7 @@ impl Api {
                 self.pods.iter().map(|pod| pod.view.clone()).collect(),
             ),
             cordoned: shared(previous.map(|state| &state.cordoned), self.cordoned.clone()),
+            removal: self.removal.clone(),
             holds: shared(previous.map(|state| &state.holds), self.holds.clone()),
         }
     }
@@ -205,6 +213,7 @@ pub(super) struct ClusterState {
     pub(super) sets: Rc<Vec<ReplicaSetView>>,
     pub(super) pods: Rc<Vec<PodView>>,
     pub(super) cordoned: Rc<BTreeSet<&'static str>>,
+    pub(super) removal: Option<NodeRemoval>,
     pub(super) holds: Rc<Vec<HoldView>>,
 }
 
@@ -225,7 +234,11 @@ impl ClusterState {
                 .copied()
                 .chain(open.map(|hold| &*hold.spec.victim_node))
                 .collect(),
-            node_removals: BTreeMap::new(),
+            node_removals: self
+                .removal
+                .iter()
+                .map(|removal| (NODES[0], removal))
+                .collect(),
             autoscaler: None,
             exclusive_claim: None,
             unreachable_nodes: BTreeSet::new(),
@@ -260,6 +273,7 @@ impl Cache {
             sets: Rc::clone(&sets.sets),
             pods: Rc::clone(&pods.pods),
             cordoned: Rc::clone(&cordoned.cordoned),
+            removal: cordoned.removal.clone(),
             holds: Rc::clone(&holds.holds),
         }
     }

@@ -46,8 +46,12 @@ impl World {
             };
             self.api.sets[index].available = active.iter().filter(available).count() as i32;
             self.api.sets[index].pods = active.len() as i32;
-            for _ in active.len() as i32..set.desired {
-                self.create_pod(&set);
+            let is_rejected = self.api.rejects_pods && (active.len() as i32) < set.desired;
+            self.api.sets[index].view.failure = is_rejected.then(|| "exceeded quota".into());
+            if !is_rejected {
+                for _ in active.len() as i32..set.desired {
+                    self.create_pod(&set);
+                }
             }
             // Deletion order: unbound, then not ready, then most recently ready.
             active.sort_by_key(|pod| {

@@ -104,7 +104,7 @@ fn denial_reports_available_pod_count() {
     let held = held.held().expect("the eviction should be held");
     assert_eq!(
         held.awaited,
-        "replacement pod d is not available yet (minReadySeconds: 2); this pod keeps serving until 3 other pods are \
+        "replacement pod d on node node-d is not available yet (minReadySeconds: 2); this pod keeps serving until 3 other pods are \
          available (now 2)"
     );
     assert_eq!(

@@ -458,8 +458,7 @@ impl World {
                 .any(|it| *it.spec.victim_uid == *pod.uid && it.status.phase.is_released())
         };
         // Only the controller knows about stranded pods.
-        let protects_last_pod = others()
-            .all(|pod| pod.phase != PodPhase::Running || is_released(pod))
+        let protects_last_pod = others().all(|pod| pod.ready_since.is_none() || is_released(pod))
             && (self.case.outlook.stranded_since.is_none() || is_controller_unable);
         self.scene.now.duration_since(self.changed_at).as_secs() <= bound
             || protects_last_pod

@@ -1,0 +1,83 @@
+//! Reports a workload's last available pod whose replacement does not become ready. [`super::wait`] keeps that pod.
+//!
+//! # Events
+//!
+//! - `ReplacementFailing` (Warning, Hold, workload): The replacement of the workload's last available pod makes no
+//!   progress. Belay keeps the old pod until the deadline in the message. Follow the runbook for
+//!   `BelayReplacementFailing`.
+
+#[cfg(test)]
+mod tests;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::hold_status::event;
+use super::plan::Plan;
+use super::progress::Handover;
+use super::situation::Workload;
+use crate::answer::format_time;
+use crate::view::PodView;
+use crate::view::hold::{HoldView, WaitReason};
+
+/// How long a last pod waits before it is counted for the alert. It leaves half of the default timeout to react.
+const ALERT_AFTER: SignedDuration = SignedDuration::from_mins(5);
+
+/// Emits `ReplacementFailing` if the hold of a last pod has made progress so far, and now continues for another reason.
+pub(super) fn report_stall(
+    handover: &Handover<'_>,
+    hold: &HoldView,
+    reason: WaitReason,
+    plan: &mut Plan,
+    now: Timestamp,
+) {
+    let has_stalled = reason != WaitReason::Progress
+        && hold
+            .status
+            .wait
+            .is_some_and(|stored| stored.reason == WaitReason::Progress);
+    if !has_stalled || !handover.is_last_pod || handover.awaited.pod().is_none() {
+        return;
+    }
+
+    let note = format!(
+        "Keeping pod {}, the last available pod, until {} at the latest: {}{}",
+        hold.spec.victim_name,
+        format_time(hold.spec.deadline, now),
+        handover.awaited.describe(handover.workload),
+        handover.awaited.lock_hint()
+    );
+    let deployment = handover.workload.deployment;
+    plan.add(vec![event(
+        hold,
+        deployment,
+        true,
+        "ReplacementFailing",
+        "Hold",
+        note,
+    )]);
+}
+
+/// Returns whether the workload's only ready pod has waited for five minutes, and no slow start explains that.
+///
+/// The reason of the hold is not enough. Nodes that launch and never join, for example, remain `Progress`.
+pub fn has_waited_too_long(
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+    now: Timestamp,
+) -> bool {
+    let others = || workload.active_pods().filter(|pod| pod.uid != victim.uid);
+    if hold.status.phase.is_released() || others().any(|pod| pod.ready_since.is_some()) {
+        return false;
+    }
+
+    let is_starting = others().any(|pod| {
+        let (Some(starting), Some(allowance)) =
+            (pod.startup.underway(), workload.startup_allowance(victim))
+        else {
+            return false;
+        };
+        pod.node.is_some() && !starting.is_failing && now.duration_since(starting.since) < allowance
+    });
+    !is_starting && now.duration_since(hold.spec.requested_at) >= ALERT_AFTER
+}
