@@ -184,6 +184,10 @@ impl<'a> Machine<'a> {
             || !cx.series.awaited.is_empty();
         if needs_series && cx.has_written {
             self.cx.series_holder = self.store_series();
+            // Another run can have had the node when the record was due.
+            if let Some(holder) = self.cx.series_holder.clone() {
+                self.cx.marks(&holder).retry_record();
+            }
         }
     }
 
@@ -191,17 +195,17 @@ impl<'a> Machine<'a> {
     /// Returns the name of that node.
     fn store_series(&mut self) -> Option<String> {
         let cx = &mut self.cx;
+        let is_writable = |name: &str| cx.nodes.get(name).is_some() && !cx.is_taken(name);
         if let Some(last) = self
             .nodes
             .iter()
-            .rfind(|node| node.phase.is_queued() && !cx.is_taken(&node.name))
+            .rfind(|node| node.phase.is_queued() && is_writable(&node.name))
         {
             last.store_record(cx);
             return Some(last.name.clone());
         }
 
-        let is_finished =
-            |name: &&String| cx.nodes.get(name).is_some() && !cx.in_progress.contains(name);
+        let is_finished = |name: &&String| is_writable(name) && !cx.in_progress.contains(name);
         if let Some(name) = cx.maintained.keys().find(is_finished).cloned() {
             cx.renew_record(&name);
             return Some(name);
@@ -213,7 +217,7 @@ impl<'a> Machine<'a> {
         let is_selected = |name: &str| self.nodes.iter().any(|node| node.name == name);
         let successor = cx.nodes.iter().find(|node| {
             let name = node.name();
-            node.created_at() > Some(replaced_after) && !is_selected(name) && !cx.is_taken(name)
+            node.created_at() > Some(replaced_after) && !is_selected(name) && is_writable(name)
         })?;
         let name = successor.name().to_owned();
         cx.set_record(&name, &Record::at(Step::Finished));

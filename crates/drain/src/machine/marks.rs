@@ -51,6 +51,8 @@ pub(super) struct Marks {
     /// The UID of the Node that got the latest patch.
     uid: Option<String>,
     outstanding: Changes,
+    /// The Node lacks the record, because its write was discarded.
+    is_record_discarded: bool,
     in_flight: Option<Changes>,
     /// The earliest time for a retry, or for the claim's renewal.
     due_at: Timestamp,
@@ -119,7 +121,13 @@ impl Marks {
 
     /// Drops the changes that are not sent yet.
     pub(super) fn discard(&mut self) {
+        self.is_record_discarded |= self.outstanding.has_record;
         self.outstanding = Changes::default();
+    }
+
+    /// Makes a discarded record outstanding again.
+    pub(super) fn retry_record(&mut self) {
+        self.outstanding.has_record |= std::mem::take(&mut self.is_record_discarded);
     }
 
     pub(super) fn is_in_flight(&self) -> bool {

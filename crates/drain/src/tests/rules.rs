@@ -233,6 +233,7 @@ impl Referee {
     pub(super) fn note_fault(&mut self, model: &Model) {
         self.follow_traffic(model);
         self.follow_applications(model);
+        self.outcomes.forget_repaid_debts(model);
     }
 
     pub(super) fn note_disturbance(&mut self, time: Seconds) {

@@ -33,6 +33,8 @@ const RARE_SEEDS: &[u64] = &[
     527_374, // The command restarts no agent, although the forecast assumes that.
     547_422, // A continued drain starts while no other node has capacity.
     605_387, // The kubelet of the first target rejects a pre-pull pod.
+    707_442, // A workload has recovered only between a scale-down and a scale-up.
+    716_997, // Another run has the last node when its record is due.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -60,6 +60,11 @@ fn seems_to_run(pod: &ModelPod) -> bool {
 }
 
 impl Outcomes {
+    pub(super) fn forget_repaid_debts(&mut self, model: &Model) {
+        self.debts
+            .retain(|name, debt| !is_repaid(debt, model.app(name), model));
+    }
+
     /// Returns how many of a workload's pods Belay can believe to serve.
     fn believed_pods(&self, workload: Name) -> usize {
         self.last_ready
@@ -156,9 +161,7 @@ impl Referee {
                 *known = current;
             }
         }
-        outcomes
-            .debts
-            .retain(|name, debt| !is_repaid(debt, model.app(name), model));
+        outcomes.forget_repaid_debts(model);
 
         for removal in std::mem::take(&mut self.outcomes.removals) {
             self.check_removal(&removal, model)?;
