@@ -122,5 +122,8 @@ pub const CNPG_CLUSTER: &str = "cnpg.io/cluster";
 /// Whether a CloudNativePG pod is an `instance` or a `pooler`.
 pub const CNPG_POD_ROLE: &str = "cnpg.io/podRole";
 
+/// Shows whether an instance of CloudNativePG is the primary or a standby.
+pub const CNPG_INSTANCE_ROLE: &str = "cnpg.io/instanceRole";
+
 /// The shard of a pod of Prometheus Operator.
 pub const PROMETHEUS_SHARD: &str = "operator.prometheus.io/shard";

@@ -1,6 +1,8 @@
 //! The table of operators that own PodDisruptionBudgets, or run pods that a drain must treat differently.
 
-use crate::labels::CNPG_CLUSTER;
+use std::collections::BTreeMap;
+
+use crate::labels::{CNPG_CLUSTER, CNPG_INSTANCE_ROLE};
 
 /// An operator that affects drains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub struct Profile {
     server_pod_owner: Option<(&'static str, &'static str)>,
     /// The name prefix of its budgets whose pods each have a Deployment, although they are replicas of one service.
     spanning_budgets: Option<&'static str>,
+    /// Set if it manages the pods of a database directly.
+    pub instances: Option<Instances>,
     /// A part of the name of the workload that reacts to a drain, if the budget does not prove that it is installed.
     pub workload: Option<&'static str>,
     /// What the operator needs to let a drain continue.
@@ -35,6 +39,38 @@ pub struct Profile {
     pub precondition: &'static str,
     /// How to let an autoscaler remove the node. Editing the budget does not, because the operator reverts the edit.
     pub fix: &'static str,
+}
+
+/// The pods of a database. Like those of a StatefulSet, each is recreated under its name once it is gone. The user cannot
+/// give them a `preStop` hook.
+#[derive(Clone, Copy, Debug)]
+pub struct Instances {
+    /// The API group and kind of their owner.
+    owner: (&'static str, &'static str),
+    role_label: &'static str,
+    primary: &'static str,
+    standby: &'static str,
+    /// The `emptyDir` volumes that have no data of the user.
+    pub scratch_volumes: &'static [&'static str],
+}
+
+/// The role of a database's pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Primary,
+    Standby,
+    /// The pod is about to become a standby: it is new, or was the primary until the current switchover.
+    Unassigned,
+}
+
+impl Instances {
+    pub fn role(&self, labels: &BTreeMap<String, String>) -> Role {
+        match labels.get(self.role_label) {
+            Some(value) if value == self.primary => Role::Primary,
+            Some(value) if value == self.standby => Role::Standby,
+            _ => Role::Unassigned,
+        }
+    }
 }
 
 /// What an operator needs to let a drain continue.
@@ -80,7 +116,8 @@ impl BudgetIdentity<'_> {
     }
 }
 
-/// Source: cloudnative-pg/cloudnative-pg `docs/src/kubernetes_upgrade.md` and `pkg/specs/poddisruptionbudget.go`.
+/// Source: cloudnative-pg/cloudnative-pg `docs/src/kubernetes_upgrade.md`, `docs/src/labels_annotations.md` and
+/// `pkg/specs/poddisruptionbudget.go`.
 const CLOUD_NATIVE_PG: Profile = Profile {
     name: "CloudNativePG",
     owns_budget: |budget| {
@@ -90,9 +127,16 @@ const CLOUD_NATIVE_PG: Profile = Profile {
     node_pod_owner: None,
     server_pod_owner: None,
     spanning_budgets: None,
+    instances: Some(Instances {
+        owner: ("postgresql.cnpg.io", "Cluster"),
+        role_label: CNPG_INSTANCE_ROLE,
+        primary: "primary",
+        standby: "replica",
+        scratch_volumes: &["scratch-data", "shm"],
+    }),
     workload: None,
     requirement: Requirement::ReadyStandby,
-    reaction: "CloudNativePG promotes a standby once the primary's node is cordoned",
+    reaction: "CloudNativePG promotes a standby once the primary's node is cordoned, which pauses writes briefly",
     precondition: "Check that a healthy standby runs on another node",
     fix: "Cordon the node, so that CloudNativePG switches the primary over; this needs a healthy standby on another node",
 };
@@ -107,6 +151,7 @@ const KUBE_VIRT: Profile = Profile {
     node_pod_owner: None,
     server_pod_owner: Some(("kubevirt.io", "VirtualMachineInstance")),
     spanning_budgets: None,
+    instances: None,
     workload: None,
     requirement: Requirement::None,
     reaction: "KubeVirt migrates the virtual machine to another node once its eviction is requested",
@@ -124,6 +169,7 @@ const LONGHORN: Profile = Profile {
     node_pod_owner: Some(("longhorn.io", "InstanceManager")),
     server_pod_owner: Some(("longhorn.io", "ShareManager")),
     spanning_budgets: None,
+    instances: None,
     workload: None,
     requirement: Requirement::None,
     reaction: "Longhorn deletes the budget once its node drain policy allows the drain",
@@ -141,6 +187,7 @@ const ROOK: Profile = Profile {
     node_pod_owner: None,
     server_pod_owner: None,
     spanning_budgets: Some("rook-ceph-"),
+    instances: None,
     workload: None,
     requirement: Requirement::ReadyElsewhere,
     reaction: "Rook allows the drain of one failure domain at a time, once Ceph is healthy",
@@ -159,6 +206,7 @@ const STRIMZI: Profile = Profile {
     node_pod_owner: None,
     server_pod_owner: None,
     spanning_budgets: None,
+    instances: None,
     workload: Some("drain-cleaner"),
     requirement: Requirement::ReadyElsewhere,
     reaction: "Strimzi Drain Cleaner has the operator restart the pod on another node",
@@ -179,9 +227,10 @@ const ZALANDO_POSTGRES: Profile = Profile {
     node_pod_owner: None,
     server_pod_owner: None,
     spanning_budgets: None,
+    instances: None,
     workload: Some("postgres-operator"),
     requirement: Requirement::MovableStandby,
-    reaction: "Zalando's Postgres operator moves the primary once its node is cordoned",
+    reaction: "Zalando's Postgres operator moves the primary once its node is cordoned, which pauses writes briefly",
     precondition: "Check that a healthy standby runs on another node, and that neither node_readiness_label nor \
                    maintenanceWindows postpones the switchover",
     fix: "Cordon the node, so that Zalando's Postgres operator moves the primary; without a standby, the database restarts",
@@ -220,6 +269,14 @@ impl Operator {
         Self::ALL
             .into_iter()
             .find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
+    }
+
+    /// Returns the operator whose pods are [`Instances`] if their owner has this API group and kind.
+    pub fn from_instance_owner(group: &str, kind: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|operator| {
+            let instances = operator.profile().instances;
+            instances.is_some_and(|instances| instances.owner == (group, kind))
+        })
     }
 
     /// Returns the operator whose pods run continuously if their owner has this API group and kind.

@@ -12,6 +12,8 @@
 //! 3. The other pods leave when the handed-over pods, which may need them, are gone.
 //! 4. Pinned pods leave when all others are gone, because they are down until their node returns. Before a
 //!    maintenance, they also wait for the [`load_balancers`].
+//!
+//! A database's primary also waits for its switchover, so its standbys leave first.
 
 pub mod application;
 mod last;
@@ -25,14 +27,12 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use belay_core::quorum;
-
 pub use self::last::{Activity, Cause, LastPod, Neighbor};
 pub use self::recovery::{
     Patience, Prospect, RecoveryWatch, Shortage, WorkloadObservation, shortage,
 };
 pub use self::state::{
-    AcceptedHarm, Handover, Peers, Pod, PodRules, Readiness, Recovery, State, Workload,
+    AcceptedHarm, Handover, Peers, Pod, PodRules, Primary, Readiness, Recovery, State, Workload,
 };
 pub use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 
@@ -64,12 +64,15 @@ pub enum PodWait {
     Recovery(EvictionHarm),
     /// Another StatefulSet of its application must recover first.
     Peer,
+    /// Its operator must make another pod the ready primary first.
+    Switchover,
 }
 
 /// What an eviction would do to the pod's workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionHarm {
     NoReadyPod,
+    NoPrimary,
     NoMajority,
     /// Another member of the StatefulSet is already unavailable.
     SecondMember,
@@ -177,7 +180,9 @@ impl NodeProgress {
     fn plain_step(&mut self, pod: &Pod, counts: &mut WorkloadCounts<'_>) -> Step {
         let is_harmless = match pod.readiness {
             Readiness::Ready => {
-                !counts.loses_last_pod(pod.rules) && !counts.loses_majority(pod.rules)
+                !pod.is_primary
+                    && !counts.loses_last_pod(pod.rules)
+                    && !counts.loses_majority(pod.rules)
             }
             Readiness::Working => false,
             Readiness::Interrupted => counts.ready_here + counts.recovery.ready > 0,
@@ -205,7 +210,7 @@ impl NodeProgress {
             return Step::Evict;
         }
 
-        let step = counts.check(pod.rules);
+        let step = counts.check(pod);
         if step == Step::Evict {
             counts.evict(pod.rules);
             if !pod.rules.is_pinned
@@ -307,12 +312,17 @@ impl<'a> WorkloadCounts<'a> {
 
     fn loses_majority(&self, rules: PodRules) -> bool {
         let ready = (self.ready_here + self.recovery.ready - self.leaving(rules)) as usize;
-        quorum::majority(self.workload.members as usize).is_some_and(|majority| ready < majority)
+        self.workload
+            .majority()
+            .is_some_and(|majority| ready < majority)
     }
 
     /// Decides whether the workload can lose a ready pod now.
-    fn check(&self, rules: PodRules) -> Step {
-        let Some((harm, required)) = self.harm(rules) else {
+    fn check(&self, pod: &Pod) -> Step {
+        if self.awaits_switchover(pod) {
+            return Step::Wait(PodWait::Switchover);
+        }
+        let Some((harm, required)) = self.harm(pod) else {
             return Step::Evict;
         };
 
@@ -324,8 +334,26 @@ impl<'a> WorkloadCounts<'a> {
         }
     }
 
+    /// Returns whether the database would have no primary without this pod, although another pod can still take the role.
+    fn awaits_switchover(&self, pod: &Pod) -> bool {
+        // The operator waits for a standby on the same node. A pinned standby leaves only after a movable primary.
+        let later_standbys = if pod.rules.is_pinned {
+            0
+        } else {
+            self.pinned_here
+        };
+        if pod.is_primary && self.ready_here - later_standbys > 1 {
+            return true;
+        }
+
+        let lacks_primary = pod.is_primary || self.workload.primary == Some(Primary::Missing);
+        let has_standby = self.recovery.ready + self.recovery.missing > 0;
+        lacks_primary && has_standby && !self.recovery.is_stalled
+    }
+
     /// Returns the worst harm of losing a ready pod now, and the consent that accepts it.
-    fn harm(&self, rules: PodRules) -> Option<(EvictionHarm, AcceptedHarm)> {
+    fn harm(&self, pod: &Pod) -> Option<(EvictionHarm, AcceptedHarm)> {
+        let rules = pod.rules;
         let members = self.workload.members;
         let Recovery {
             available, missing, ..
@@ -335,6 +363,8 @@ impl<'a> WorkloadCounts<'a> {
 
         if rules.needs_ready_pod && self.loses_last_pod(rules) {
             Some((EvictionHarm::NoReadyPod, AcceptedHarm::Outage))
+        } else if pod.is_primary {
+            Some((EvictionHarm::NoPrimary, AcceptedHarm::Outage))
         } else if self.loses_majority(rules) {
             Some((EvictionHarm::NoMajority, AcceptedHarm::LostMajority))
         } else if members > 1 && missing > 0 && !can_overlap {

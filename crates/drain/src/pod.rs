@@ -10,6 +10,7 @@ use belay_cluster::watch::subset::PodSubset;
 use belay_core::PodPhase;
 use belay_core::eviction::Controller;
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_core::operators::Role;
 use belay_decide::view::{ObjectRef, PodView, STALL_WAIT};
 use belay_forecast::WorkloadId;
 use belay_inspect::pre_pull_pod::is_pre_pull;
@@ -29,6 +30,8 @@ pub(crate) struct Pod {
     pub(crate) workload: WorkloadId,
     pub(crate) controller: Controller,
     pub(crate) labels: BTreeMap<String, String>,
+    /// Set if the pod is an instance of an operator's database.
+    pub(crate) role: Option<Role>,
     pub(crate) finalizers: Vec<String>,
     /// When its grace period ends, if it is terminating.
     pub(crate) deletion_timestamp: Option<Timestamp>,
@@ -72,6 +75,10 @@ impl Pod {
     /// Returns whether the pod is ready, and is not a task. A task ends by itself, so it needs no replacement.
     pub(crate) fn is_serving(&self) -> bool {
         self.is_ready() && !self.runs_to_completion
+    }
+
+    pub(crate) fn is_primary(&self) -> bool {
+        self.role == Some(Role::Primary)
     }
 
     /// Returns whether a container has crashed, and the pod has not run well since. It can be ready at the moment.
@@ -155,6 +162,9 @@ impl TryFrom<Value> for Pod {
             runs_to_completion: pod.runs_to_completion(),
             runs_once: pod.spec.runs_once(),
             has_succeeded,
+            role: pod
+                .instances()
+                .map(|instances| instances.role(&metadata.labels)),
             stamp: stamp(&pod),
             start: Start::of(&status.unwrap_or_default(), pod.status.last_start_time()),
             labels: pod.metadata.labels,

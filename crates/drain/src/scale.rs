@@ -3,12 +3,12 @@
 use belay_decide::view::DeploymentView;
 use belay_forecast::WorkloadId;
 
-/// The replica count of a Deployment or a StatefulSet, and when one of its pods is available.
+/// The replica count of a workload, and when one of its pods is available.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scale {
     pub(crate) replicas: u32,
     pub(crate) min_ready_seconds: i32,
-    /// The replica count of a StatefulSet, and 0 for a Deployment.
+    /// The replica count of a StatefulSet or of an operator's database, and 0 for a Deployment.
     pub(crate) members: u32,
 }
 
@@ -18,6 +18,14 @@ impl Scale {
             replicas: deployment.replicas.try_into().unwrap_or(0),
             min_ready_seconds: deployment.min_ready_seconds,
             members: 0,
+        }
+    }
+
+    pub(crate) fn of_instances(instances: u32) -> Self {
+        Self {
+            replicas: instances,
+            min_ready_seconds: 0,
+            members: instances,
         }
     }
 

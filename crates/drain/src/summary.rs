@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use belay_core::wording::{counted, list_at_most};
 use belay_forecast::{WorkloadId, duration};
 use belay_report::page::{HumanReadable, Page, Row};
@@ -28,7 +30,30 @@ pub(crate) struct Summary {
     /// The finished nodes whose boot ID did not change.
     pub(crate) not_rebooted: Vec<String>,
     pub(crate) workloads: Vec<Downtime>,
+    pub(crate) services: Vec<ServiceDowntime>,
     pub(crate) jobs: Vec<InterruptedJob>,
+}
+
+/// The time without a ready pod behind a Service that selects one role of a workload.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServiceDowntime {
+    pub(crate) service: WorkloadId,
+    pub(crate) workload: WorkloadId,
+    pub(crate) observed_seconds: u64,
+    pub(crate) ongoing: bool,
+}
+
+impl ServiceDowntime {
+    fn row(&self) -> Row {
+        let observed = describe_observed(self.observed_seconds, self.ongoing);
+        Row::new([self.service.to_string(), observed, "-".to_owned()])
+    }
+}
+
+fn describe_observed(seconds: u64, is_ongoing: bool) -> String {
+    let suffix = if is_ongoing { " so far" } else { "" };
+    format!("{}{suffix}", duration(seconds))
 }
 
 #[derive(Serialize)]
@@ -75,11 +100,9 @@ impl Downtime {
     }
 
     fn row(&self) -> Row {
-        let suffix = if self.ongoing { " so far" } else { "" };
-        let observed = format!("{}{suffix}", duration(self.observed_seconds));
         Row::new([
             self.workload.to_string(),
-            observed,
+            describe_observed(self.observed_seconds, self.ongoing),
             self.describe_forecast(),
         ])
     }
@@ -159,6 +182,7 @@ impl Summary {
             .iter()
             .filter(|downtime| downtime.observed_seconds > 0)
             .map(Downtime::row)
+            .chain(self.services.iter().map(ServiceDowntime::row))
             .collect();
         if !rows.is_empty() {
             page.heading("Time without a ready pod", "");
@@ -169,10 +193,13 @@ impl Summary {
     fn write_totals(&self, page: &mut Page) {
         page.heading(&self.describe_progress(), "");
 
+        let with_gap: BTreeSet<&WorkloadId> =
+            self.services.iter().map(|gap| &gap.workload).collect();
         let unaffected = self
             .workloads
             .iter()
             .filter(|downtime| downtime.has_moved && downtime.is_unaffected())
+            .filter(|downtime| !with_gap.contains(&downtime.workload))
             .count();
         if unaffected > 0 {
             let workloads = counted(unaffected, "workload");

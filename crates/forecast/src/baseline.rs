@@ -231,6 +231,7 @@ impl WorstCase {
                 | FindingReason::DoNotDisrupt
                 | FindingReason::NoPreStop
                 | FindingReason::LocalDataLost
+                | FindingReason::PrimaryEvicted
                 | FindingReason::LocalTrafficPolicy
                 | FindingReason::MinReadySecondsIgnored
         );

@@ -44,6 +44,16 @@ impl<'a> Budgets<'a> {
         self.all.to_mut().push(Budget { object, pods });
     }
 
+    /// Makes a budget select one more pod.
+    pub(crate) fn select(&mut self, budget: BudgetIndex, pod: PodIndex) {
+        let pods = &mut self.all.to_mut()[budget.0].pods;
+        if let Err(position) = pods.binary_search(&pod) {
+            pods.insert(position, pod);
+            self.of_mut(pod).push(budget);
+            self.of_mut(pod).sort_unstable();
+        }
+    }
+
     pub(crate) fn object_mut(&mut self, budget: BudgetIndex) -> &mut PodDisruptionBudget {
         &mut self.all.to_mut()[budget.0].object
     }

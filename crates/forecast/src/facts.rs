@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::managers::{Manager, ManagerKind};
-use belay_core::operators::Operator;
+use belay_core::operators::{Operator, Role};
 use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
 use belay_objects::{LabelSelector, RelatedKind, ServiceRef, VmEviction};
@@ -45,6 +45,8 @@ pub struct Facts {
     pub kubectl_flags: String,
     /// The workloads that refer to each Service, as indexes into [`Self::workloads`].
     pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
+    /// Set only if the client is `belay drain`.
+    pub role_services: Vec<RoleService>,
     /// The input has a ConfigMap that a pod uses, so [`Self::service_clients`] includes its addresses.
     pub has_config_maps: bool,
     /// The workloads of which a dump lacks pods.
@@ -55,6 +57,14 @@ pub struct Facts {
     pub lacks_managers: bool,
     /// Set if manifests were applied: the pods that their rollouts cannot start, or preempt.
     pub setbacks: Option<Vec<Setback>>,
+}
+
+/// A Service that selects only some pods of a workload, such as its primary, and has a ready one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoleService {
+    pub service: WorkloadId,
+    pub workload: WorkloadId,
+    pub selector: BTreeMap<String, String>,
 }
 
 /// An admission webhook.
@@ -184,6 +194,19 @@ impl Workload {
         Operator::from_server_pod_owner(group, kind)
     }
 
+    /// Returns the operator that manages the workload's pods as the instances of a database.
+    pub(crate) fn instance_operator(&self) -> Option<Operator> {
+        let WorkloadKind::Other { group, kind } = &self.kind else {
+            return None;
+        };
+        Operator::from_instance_owner(group, kind)
+    }
+
+    /// Returns whether each pod has an identity, so that it is recreated only once it is gone.
+    pub fn has_members(&self) -> bool {
+        self.is_stateful_set() || self.instance_operator().is_some()
+    }
+
     pub fn is_virtual_machine(&self) -> bool {
         self.server_operator() == Some(Operator::KubeVirt)
     }
@@ -283,8 +306,11 @@ pub struct PodFacts {
     pub sleep_seconds: u32,
     /// How long the pod took to become ready. `None` if it is not ready or the input does not show the time.
     pub startup_seconds: Option<u32>,
-    /// The pod has an `emptyDir` volume on disk.
+    /// The pod has an `emptyDir` volume on disk, other than an operator's scratch volume.
     pub has_local_data: bool,
+    pub only_copy: Option<OnlyCopy>,
+    /// Set if the pod is an instance of an operator's database.
+    pub role: Option<Role>,
     pub storage: Storage,
     pub termination: Termination,
     /// A Service selects the pod, and a serving container has no `preStop` sleep. False if the input does not show hooks.
@@ -332,10 +358,32 @@ pub enum Storage {
     Shared,
     /// A `hostPath` volume, which may or may not contain data.
     HostPath,
-    /// A volume that must be detached from its node before another node can attach it.
+    /// A volume that must be detached from its node before another node can attach it. The scheduling model decides this.
     Attached,
     /// A PersistentVolume on the node's own disk.
     Local,
+}
+
+/// Data that is deleted with its pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OnlyCopy {
+    /// The volume has a database's data directory. Other replicas would have a copy.
+    EmptyDir { volume: String },
+    /// Only the pod delays the deletion of the claim and its volume.
+    DeletedClaim {
+        claim: String,
+        /// The input shows the volume's reclaim policy.
+        is_certain: bool,
+    },
+}
+
+impl OnlyCopy {
+    pub(crate) fn is_certain(&self) -> bool {
+        match self {
+            Self::EmptyDir { .. } => true,
+            Self::DeletedClaim { is_certain, .. } => *is_certain,
+        }
+    }
 }
 
 /// What can keep a deleted pod from disappearing. It does not apply to the pod's replacements.

@@ -15,7 +15,7 @@ use belay_plan_types::Reason;
 use belay_simulate::drain::{RejectedBy, Rejection};
 pub(crate) use budgets::{MULTIPLE_BUDGETS, USED_BY_UNHEALTHY, allows_none, used_by_pending};
 
-use crate::facts::{Termination, WorkloadKind};
+use crate::facts::{OnlyCopy, Termination, WorkloadKind};
 use crate::inventory::Inventory;
 use crate::report::WorkloadId;
 
@@ -27,6 +27,8 @@ pub(crate) const LOCAL_DATA_LOST: &str =
     "# If the data must survive, replace the emptyDir volume with a PersistentVolumeClaim.";
 pub(crate) const NODE_DATA_LOST: &str =
     "# If the data must survive, copy it first, or check that the application replicates it.";
+pub(crate) const SHARED_DISK: &str = "# Use a ReadWriteMany volume, or give each pod its own claim. Otherwise keep the pods together\n\
+                                      # with a required pod affinity, and let a drain evict all of them at once.";
 pub(crate) const TOLERATES_CORDON: &str =
     "# In the pod template, give each toleration the key of a taint that the pod needs.";
 pub(crate) const NO_PRE_STOP: &str = "# Unless the application delays its own shutdown, add to its container:\n\
@@ -183,6 +185,28 @@ pub(crate) fn local_traffic_policy(sleep_seconds: u64) -> String {
         "Let the load balancer target pods, or {alternative}. Belay detects only the IP targets of AWS. Otherwise use \
          belay.dev/accept-findings afterward."
     ))
+}
+
+pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
+    comment(match copy {
+        OnlyCopy::EmptyDir { .. } => {
+            "If the data must survive, back it up first, and restore it to a PersistentVolumeClaim. That change also \
+             replaces the pod."
+        }
+        OnlyCopy::DeletedClaim { .. } => {
+            "If the data must survive, first set persistentVolumeReclaimPolicy: Retain in the claim's PersistentVolume. \
+             Bind a new claim to that volume afterward."
+        }
+    })
+}
+
+pub(crate) fn primary_evicted(is_standalone: bool) -> String {
+    comment(if is_standalone {
+        "No standby can take over. Select fewer nodes, so that a ready standby remains on a schedulable node."
+    } else {
+        "Set spec.enablePDB: true in the Cluster, or use `belay drain`. Otherwise cordon the node, and wait for the \
+         switchover before the drain."
+    })
 }
 
 pub(crate) fn min_ready_ignored(has_rule: bool) -> String {

@@ -66,7 +66,7 @@ fn role(workload: &Workload, reason: FindingReason, severity: Severity) -> Role 
         FindingReason::WebhookLosesBackends => Role::Webhook,
         FindingReason::NoReplicaLeft if !workload.injectors.is_empty() => Role::Webhook,
         _ if is_down && workload.has_load_balancer => Role::LoadBalancer,
-        FindingReason::QuorumLost => Role::StatefulService,
+        FindingReason::QuorumLost | FindingReason::PrimaryEvicted => Role::StatefulService,
         _ if workload.has_service() && workload.is_stateful_set() => Role::StatefulService,
         _ if workload.has_service() => Role::Service,
         _ => Role::Other,

@@ -78,13 +78,16 @@ impl<'a> Inventory<'a> {
         let mut pods = vec![PodFacts::default(); model.pod_count()];
         let mut has_facts = vec![false; model.pod_count()];
         let mut members: Vec<Vec<PodIndex>> = vec![Vec::new(); workloads.len()];
-        for pod in facts.pods {
+        for mut pod in facts.pods {
             let found = workloads
                 .get(pod.workload)
                 .and_then(|owner| model.find_pod(&owner.namespace, &pod.name));
             if let Some(index) = found
                 && !has_facts[index.0]
             {
+                if model.disk_users(index).next().is_some() {
+                    pod.storage = pod.storage.max(Storage::Attached);
+                }
                 members[pod.workload].push(index);
                 has_facts[index.0] = true;
                 pods[index.0] = pod;
@@ -135,6 +138,7 @@ impl<'a> Inventory<'a> {
             sizes: Vec::new(),
             operators: Vec::new(),
         };
+        inventory.add_future_standbys();
         inventory.count_budgets();
         inventory
     }
@@ -518,7 +522,9 @@ impl<'a> Inventory<'a> {
             | WorkloadKind::ReplicationController => true,
             WorkloadKind::Other { kind, .. } if kind == "CloneSet" => true,
             WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => {
-                let is_server = workload.has_service() || workload.server_operator().is_some();
+                let is_server = workload.has_service()
+                    || workload.has_members()
+                    || workload.server_operator().is_some();
                 is_server && self.is_replaced(pod)
             }
             WorkloadKind::Job

@@ -43,7 +43,7 @@ pub use engine::forecast;
 pub use estimates::outage_length;
 pub use facts::{
     ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, HandoverFacts, LoadBalancers, OPT_IN,
-    PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
+    OnlyCopy, PodFacts, RoleService, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};

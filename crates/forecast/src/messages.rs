@@ -9,7 +9,7 @@ use belay_decide::policy::Mode;
 use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
 use crate::estimates::outage_length;
-use crate::facts::{Termination, Workload, WorkloadKind};
+use crate::facts::{OnlyCopy, Termination, Workload, WorkloadKind};
 use crate::inventory::Inventory;
 use crate::report::{FindingReason, ReadyPods, WorkloadId};
 
@@ -24,6 +24,8 @@ pub(crate) const VOLUME_DETACH: &str = " This includes 6 min in which Kubernetes
 pub(crate) const POD_LEFT_ON_NODE: &str = "--pod-selector does not match a pod, so it is not evicted, and is assumed to be down during --exec.";
 
 pub(crate) const UNMANAGED_POD: &str = "The pod has no controller, so nothing recreates it. `kubectl drain` stops at it without --force.";
+pub(crate) const PRIMARY_EVICTED: &str = "The primary is removed before a standby has taken its role. It rejects new \
+    connections, and no standby is promoted until it has stopped. With an open connection, that takes three minutes by default.";
 pub(crate) const NODE_DATA_LOST: &str =
     "The node is deleted with any data in the pod's local or hostPath volumes.";
 pub(crate) const TEMPLATE_CHANGED: &str = "The pod is recreated from the StatefulSet's newer template, so the drain also \
@@ -121,15 +123,65 @@ pub(crate) fn used_by_pending(
     )
 }
 
-pub(crate) fn managed_by_operator(
+/// Describes a budget that a pod of the input uses up.
+pub(crate) fn used_by_unscheduled(
     inventory: &Inventory<'_>,
     budget: BudgetIndex,
-    reaction: &str,
+    pod: PodIndex,
+    refusal: &str,
 ) -> String {
     format!(
-        "{} denies the eviction at first. {reaction}.",
+        "Pod {} is Pending and uses up {}: {refusal}.",
+        inventory.pod_name(pod),
         budget_title(inventory, budget)
     )
+}
+
+/// Returns a clause without a period.
+pub(crate) fn disk_in_use(claim: &str) -> String {
+    format!(
+        "PersistentVolumeClaim {claim} attaches to one node, and a pod on another node still uses it"
+    )
+}
+
+pub(crate) fn separated_from_disk(claim: &str) -> String {
+    format!(
+        "Several pods use PersistentVolumeClaim {claim}, which attaches to one node. Nothing keeps their replacements \
+         together, and one on another node never starts."
+    )
+}
+
+pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
+    match copy {
+        OnlyCopy::EmptyDir { volume } => format!(
+            "The database has one replica, and its data directory is on the emptyDir volume {volume}. The whole database \
+             is deleted with the pod."
+        ),
+        OnlyCopy::DeletedClaim { claim, .. } => format!(
+            "PersistentVolumeClaim {claim} is being deleted, and only the running pod preserves it. Its volume is \
+             deleted once the pod is gone."
+        ),
+    }
+}
+
+pub(crate) fn idle_volume_lost(volume: &str) -> String {
+    format!(
+        "The node is deleted with the data of PersistentVolume {volume}, which is bound to a claim."
+    )
+}
+
+pub(crate) fn managed_by_operator(
+    inventory: &Inventory<'_>,
+    budget: Option<BudgetIndex>,
+    reaction: &str,
+) -> String {
+    match budget {
+        Some(budget) => format!(
+            "{} denies the eviction at first. {reaction}.",
+            budget_title(inventory, budget)
+        ),
+        None => format!("{reaction}."),
+    }
 }
 
 pub(crate) fn used_by_rejected(

@@ -487,11 +487,13 @@ pub enum FindingReason {
     WebhookLosesBackends,
     /// For some time, a StatefulSet of three or more pods has fewer ready pods than its majority.
     QuorumLost,
+    /// The primary of a CloudNativePG Cluster is removed without a switchover, so writes fail until its failover.
+    PrimaryEvicted,
     /// For some time, a workload has fewer ready pods than its PodDisruptionBudget requires.
     BelowBudget,
     /// The API server rejects a replacement pod, for example because of a ResourceQuota, Pod Security or a webhook.
     ReplacementRejected,
-    /// A replacement pod remains Pending. A `Warning` in an outage if only its own spread or volume causes that, and enough pods remain.
+    /// A replacement pod remains Pending, because it has no node or another node has its disk. A `Warning` in an outage if only its own spread or volume causes that, and enough pods remain.
     NoNodeForReplacement,
     /// `belay drain --pod-selector` leaves a pod on its node during the maintenance.
     PodLeftOnNode,
@@ -499,11 +501,13 @@ pub enum FindingReason {
     UnmanagedPod,
     /// A running Job or task loses its work.
     JobInterrupted,
-    /// The eviction client deletes a node that has the pod's local PersistentVolume or `hostPath` volume.
+    /// The removal deletes the only copy of a database on an `emptyDir` volume, or completes the deletion of a claim and its volume.
+    OnlyCopyLost,
+    /// The eviction client deletes a node that has a bound local PersistentVolume, or a pod's `hostPath` volume.
     NodeDataLost,
     /// kube-scheduler preempts a pod for a replacement with a higher priority. Other findings report any downtime.
     Preempted,
-    /// A budget allows no eviction now, but its operator is known to allow it once the node is cordoned. Also reported if a virtual machine migrates.
+    /// A budget allows no eviction now, but its operator is known to allow it once the node is cordoned. Also reported for a switchover without a budget, and if a virtual machine migrates.
     BudgetManagedByOperator,
     /// An `emptyDir` volume is deleted.
     LocalDataLost,
@@ -549,12 +553,15 @@ impl FindingReason {
             Self::ControlPlaneLost
             | Self::NoReplicaLeft
             | Self::QuorumLost
+            | Self::PrimaryEvicted
             | Self::BelowBudget
             | Self::WebhookLosesBackends
             | Self::ReplacementRejected
             | Self::NoNodeForReplacement
             | Self::PodLeftOnNode => Severity::Downtime,
-            Self::UnmanagedPod | Self::JobInterrupted | Self::NodeDataLost => Severity::DataLoss,
+            Self::UnmanagedPod | Self::JobInterrupted | Self::OnlyCopyLost | Self::NodeDataLost => {
+                Severity::DataLoss
+            }
             Self::Preempted
             | Self::BudgetManagedByOperator
             | Self::LocalDataLost

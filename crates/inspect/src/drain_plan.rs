@@ -6,7 +6,7 @@ use belay_core::IntOrPercent;
 pub use belay_forecast::PlannedHandover;
 use belay_forecast::{
     Drain, EvictionClient, Facts, Finding, FindingReason, Forecast, Harm, NodeSelection, Progress,
-    Query, Severity, Workload, WorkloadId,
+    Query, RoleService, Severity, Workload, WorkloadId,
 };
 use belay_snapshot::Cluster;
 use serde::Serialize;
@@ -73,6 +73,8 @@ pub struct DrainPlan {
     pub unreachable_nodes: Vec<String>,
     /// All workloads that have pods.
     pub workloads: Vec<WorkloadId>,
+    /// The Services that select one role of a workload with a pod on the nodes.
+    pub role_services: Vec<RoleService>,
     /// The kinds that could not be listed.
     pub unread_kinds: BTreeSet<String>,
     pub handovers: Vec<PlannedHandover>,
@@ -92,6 +94,7 @@ impl DrainPlan {
         self.handovers.clear();
         self.skipped.clear();
         self.downtime.clear();
+        self.role_services.clear();
         self.warnings.clear();
         self.forecast.nodes.clear();
         self.forecast.handovers.pre_pulled.clear();
@@ -127,6 +130,7 @@ pub fn plan(
         pod.grace_seconds = query.grace_period_seconds.unwrap_or(pod.grace_seconds);
     }
     let workloads = facts.workloads.iter().map(Workload::id).collect();
+    let mut role_services = std::mem::take(&mut facts.role_services);
     let unreachable_nodes = facts.unreachable_nodes.clone();
 
     let drain = Query::Drain(query.to_drain(client));
@@ -140,6 +144,10 @@ pub fn plan(
     if let Some(evictor) = &mut forecast.evictor {
         evictor.timeout_seconds = (query.timeout_seconds > 0).then_some(query.timeout_seconds);
     }
+
+    let pods = forecast.nodes.iter().flat_map(|node| &node.pods);
+    let moved: BTreeSet<&WorkloadId> = pods.map(|pod| &pod.workload).collect();
+    role_services.retain(|role| moved.contains(&role.workload));
 
     let warnings = forecast
         .slow_nodes(0)
@@ -171,6 +179,7 @@ pub fn plan(
         forecast,
         unreachable_nodes,
         workloads,
+        role_services,
         unread_kinds,
     })
 }

@@ -19,6 +19,7 @@ pub(crate) mod manifests;
 mod members;
 mod pinned;
 mod resizes;
+mod role_services;
 mod services;
 mod standalone;
 mod startups;
@@ -53,6 +54,7 @@ use self::installation::Installation;
 use self::members::Members;
 use self::pinned::PinnedPods;
 use self::resizes::Resizes;
+use self::role_services::RoleServices;
 use self::services::Services;
 use self::standalone::Standalone;
 use self::startups::Startups;
@@ -123,6 +125,7 @@ struct FactsBuilder<'a> {
     load_balancers: LoadBalancers,
     webhooks: Webhooks,
     service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
+    role_services: RoleServices,
     karpenter_minor: Option<u16>,
 
     // Holds and handovers.
@@ -174,6 +177,7 @@ impl<'a> FactsBuilder<'a> {
             load_balancers: load_balancers::from_services(related),
             webhooks: Webhooks::new(related),
             service_clients: BTreeMap::new(),
+            role_services: RoleServices::default(),
             karpenter_minor: None,
             handovers,
             members: Members::new(&installation),
@@ -299,6 +303,8 @@ impl<'a> FactsBuilder<'a> {
         }
         if let Some(standalone) = &mut self.standalone {
             standalone.add_pod(pod, index, &facts);
+            let services = self.workloads.services.selecting(&pod.metadata);
+            self.role_services.add_pod(pod, workload_index, &services);
         }
 
         self.pods.push(facts);
@@ -343,6 +349,7 @@ impl<'a> FactsBuilder<'a> {
         virtual_machines::apply(self.related, &mut facts);
         self.terminations.apply(now, is_time_known, &mut facts);
         self.webhooks.apply(&mut facts);
+        self.role_services.apply(&mut facts);
 
         // The holds that an eviction would start. The verdicts of busy rules are those for an unknown client, so they
         // do not reflect `ignoreEvictors`.
@@ -370,10 +377,13 @@ impl<'a> FactsBuilder<'a> {
 /// Returns the facts that depend on no object other than the pod.
 fn own_facts(pod: &Pod) -> PodFacts {
     let grace = grace_period(pod.spec.termination_grace_period_seconds);
+    let instances = pod.instances();
+    let scratch_volumes = instances.map_or(&[][..], |instances| instances.scratch_volumes);
     let has_local_data = pod
         .spec
         .volumes
         .iter()
+        .filter(|volume| !scratch_volumes.contains(&volume.name.as_str()))
         .filter_map(|volume| volume.empty_dir.as_ref())
         .any(|empty_dir| empty_dir.medium != "Memory");
 
@@ -387,6 +397,8 @@ fn own_facts(pod: &Pod) -> PodFacts {
         sleep_seconds: pod.spec.pre_stop_sleep_seconds(),
         startup_seconds: startups::startup_seconds(pod),
         has_local_data,
+        only_copy: claims::database_on_empty_dir(pod),
+        role: instances.map(|instances| instances.role(&pod.metadata.labels)),
         ..PodFacts::default()
     }
 }
@@ -395,5 +407,6 @@ fn own_facts(pod: &Pod) -> PodFacts {
 fn lacks_needed_pre_stop(pod: &Pod, tracked: &TrackedWorkload) -> bool {
     // Belay delays its own shutdown without a hook.
     let is_belay = pod.metadata.label(PART_OF_LABEL.0) == Some(PART_OF_LABEL.1);
-    tracked.workload.has_service() && !is_belay && tracked.lacks_pre_stop(pod)
+    let can_have_hook = !is_belay && pod.instances().is_none();
+    tracked.workload.has_service() && can_have_hook && tracked.lacks_pre_stop(pod)
 }

@@ -1,5 +1,6 @@
 //! Pods.
 
+mod data_directory;
 mod full_container;
 mod host_path;
 mod lifecycle;
@@ -9,7 +10,7 @@ mod security;
 use std::collections::BTreeMap;
 
 use belay_core::eviction::{Controller, PodFields, PodState};
-use belay_core::operators::Operator;
+use belay_core::operators::{Instances, Operator};
 use belay_core::taints::tolerates_disrupted;
 use belay_core::{PodPhase, pre_stop};
 use jiff::Timestamp;
@@ -26,15 +27,17 @@ use super::{
 };
 use crate::service_references::config_maps;
 
-/// The fields of a pod spec that only show dependents, or that only a snapshot has. If one of them is malformed, the
+/// The fields of a pod spec that only show dependents or a data directory, or that only a snapshot has. If one of them is malformed, the
 /// object is read without them.
-pub const OPTIONAL_FIELDS: [&str; 6] = [
+pub const OPTIONAL_FIELDS: [&str; 8] = [
     "configMap",
+    "dataVolume",
     "envFrom",
     "projected",
     "role",
     "sleepSeconds",
     "valueFrom",
+    "volumeMounts",
 ];
 
 /// The pod conditions that are read. Their transition times do not affect a plan.
@@ -64,6 +67,14 @@ impl Pod {
     /// Returns whether the pod does work that ends.
     pub fn runs_to_completion(&self) -> bool {
         self.spec.runs_to_completion() && self.server_operator().is_none()
+    }
+
+    /// Returns the operator's rules if the pod is an instance of a database.
+    pub fn instances(&self) -> Option<Instances> {
+        let owner = self.metadata.workload()?;
+        Operator::from_instance_owner(owner.group, owner.kind)?
+            .profile()
+            .instances
     }
 
     fn server_operator(&self) -> Option<Operator> {
@@ -336,6 +347,9 @@ pub struct Container {
     /// What its image, name and ports show it to be.
     #[serde(skip_serializing_if = "is_default")]
     pub role: Option<ContainerRole>,
+    /// The name of the volume with the data directory, if it is a well-known database.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub data_volume: String,
     /// The Services that its environment values and arguments can refer to.
     #[serde(skip)]
     pub services: Vec<ServiceDigest>,

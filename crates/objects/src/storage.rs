@@ -128,6 +128,13 @@ pub struct PersistentVolumeSpec {
         skip_serializing_if = "is_default"
     )]
     pub volume_attributes_class_name: String,
+    /// Empty in an old snapshot.
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
+    pub persistent_volume_reclaim_policy: String,
     /// The nodes that can access the volume.
     #[serde(
         default,

@@ -47,7 +47,8 @@ reasons! {
     /// The node has reached its volume attachment limit.
     VolumeLimits,
     /// One of the pod's volumes is not available on the node: it is in another zone or local to another node, no
-    /// PersistentVolume is left to bind, or the StorageClass has too little free storage.
+    /// PersistentVolume is left to bind, or the StorageClass has too little free storage. A plan also does not move a pod
+    /// that shares a `ReadWriteOnce` disk with another pod.
     VolumeAffinity,
     /// The node would violate the pod's topology spread constraints.
     TopologySpread,

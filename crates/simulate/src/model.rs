@@ -110,6 +110,8 @@ pub struct Cluster {
     pub min_sizes: Vec<groups::MinSize>,
     /// What each dedicated node exists for, by the node's name. Only set for a plan.
     pub dedicated: HashMap<String, String>,
+    /// The bound local volumes that no movable pod uses, by the value that their node affinity requires.
+    pub(crate) idle_volumes: HashMap<String, String>,
     pub autoscaler: autoscaler::Autoscaler,
     /// The cluster has no pools, so its node groups were formed by instance type or size.
     pub has_inferred_groups: bool,

@@ -82,8 +82,12 @@ impl<'a> Night<'a> {
         self.old_nodes = self.pool.wait_until_initialized(nodes, PATIENCE).await?;
 
         for (index, node) in self.old_nodes.iter().enumerate() {
-            let on_node =
-                json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
+            // A host name can be too long for a label's value.
+            let key = format!("test.belay.dev/node-{index}");
+            let label = ["label", "node", node, &format!("{key}=true")];
+            self.ns.kubectl(label).ok().await?;
+
+            let on_node = json!({"key": key, "operator": "Exists"});
             let affinity = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution":
                 [{"weight": 100, "preference": {"matchExpressions": [on_node]}}]}});
             let neighbor = self.web(&format!("neighbor-{index}")).edit(move |it| {

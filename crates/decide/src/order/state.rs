@@ -1,5 +1,7 @@
 //! The input of [`super::next_steps`].
 
+use belay_core::quorum;
+
 /// A pod that the drain removes from its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pod {
@@ -8,6 +10,8 @@ pub struct Pod {
     pub rules: PodRules,
     pub readiness: Readiness,
     pub state: State,
+    /// It has the role label of its database's primary.
+    pub is_primary: bool,
 }
 
 impl Pod {
@@ -82,12 +86,29 @@ pub enum State {
 /// A workload that has a pod on the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
-    /// The replica count of a StatefulSet. 0 for any other kind.
+    /// The replica count of a StatefulSet, or of an operator's database. 0 for any other kind.
     pub members: u32,
     pub consent: AcceptedHarm,
     pub recovery: Recovery,
     /// Set if the workload is part of an [application](super::application).
     pub peers: Option<Peers>,
+    /// Set for an operator's database.
+    pub primary: Option<Primary>,
+}
+
+impl Workload {
+    /// Returns how many ready members can be needed as a quorum. A database with a primary has none.
+    pub fn majority(&self) -> Option<usize> {
+        quorum::majority(self.members as usize).filter(|_| self.primary.is_none())
+    }
+}
+
+/// The state of a database's primary, on any node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Primary {
+    Ready,
+    /// No ready pod has the role, as during a switchover.
+    Missing,
 }
 
 /// The other StatefulSets of an application.

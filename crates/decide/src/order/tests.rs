@@ -16,6 +16,7 @@ const PLAIN: Pod = Pod {
     rules: RULES,
     readiness: Readiness::Ready,
     state: State::Running,
+    is_primary: false,
 };
 const PINNED: Pod = Pod {
     rules: PodRules {
@@ -37,6 +38,7 @@ fn workload(members: u32, ready: u32, missing: u32) -> Workload {
         members,
         consent: AcceptedHarm::None,
         peers: None,
+        primary: None,
         recovery: Recovery {
             ready,
             available: ready,

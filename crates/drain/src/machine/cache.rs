@@ -8,10 +8,11 @@ use belay_cluster::cache::index::{Index, IndexSink, WorkloadKey};
 use belay_cluster::watch::Sink;
 use belay_core::quorum;
 use belay_decide::handover::Workload;
-use belay_forecast::WorkloadId;
+use belay_decide::order::Primary;
+use belay_forecast::{RoleService, WorkloadId};
 use jiff::Timestamp;
 
-use super::outages::Outages;
+use super::outages::{Outage, Outages, RoleOutage};
 use crate::pod::Pod;
 use crate::protocol::Change;
 use crate::scale::Scale;
@@ -33,6 +34,8 @@ pub(super) struct Cache {
     pub(super) needs_list: Cell<bool>,
     index: Index,
     stateful_sets: BTreeMap<WorkloadId, Scale>,
+    /// The most pods that each database of an operator has had. Belay does not read the operator's own objects.
+    instances: BTreeMap<WorkloadId, u32>,
     /// By `NAMESPACE/NAME`.
     pods: BTreeMap<String, CachedPod>,
     by_node: BTreeMap<String, Pods>,
@@ -44,11 +47,25 @@ pub(super) struct Cache {
     changed_at: BTreeMap<WorkloadId, Timestamp>,
     /// The workloads that the run has moved.
     pub(super) outages: BTreeMap<WorkloadId, Outages>,
+    /// These are measured from the start, because a cordon already moves a role.
+    pub(super) role_outages: BTreeMap<WorkloadId, Vec<RoleOutage>>,
     /// The starts of an earlier attempt's outages, until the first list shows which of them continue.
     pub(super) earlier_outages: BTreeMap<WorkloadId, Timestamp>,
 }
 
 impl Cache {
+    pub(super) fn new(role_services: &[RoleService]) -> Self {
+        let mut cache = Self::default();
+        for role in role_services {
+            let outages = cache.role_outages.entry(role.workload.clone()).or_default();
+            outages.push(RoleOutage {
+                role: role.clone(),
+                outage: Outage::default(),
+            });
+        }
+        cache
+    }
+
     /// Returns whether the watches were started at or after this time, and requests that if not. A dead watch looks
     /// like a cluster in which nothing changes.
     pub(super) fn is_listed_since(&self, time: Timestamp) -> bool {
@@ -128,7 +145,8 @@ impl Cache {
         }
 
         self.continue_earlier_outages(now);
-        let tracked: Vec<WorkloadId> = self.outages.keys().cloned().collect();
+        let tracked = self.outages.keys().chain(self.role_outages.keys());
+        let tracked: Vec<WorkloadId> = tracked.cloned().collect();
         for workload in &tracked {
             self.measure_outages(workload, now);
         }
@@ -170,10 +188,12 @@ impl Cache {
         if pod.view.is_active() && pod.view.unready_since.is_some() {
             self.unready.insert(name.clone(), Rc::clone(&pod));
         }
-        self.by_workload
-            .entry(pod.workload.clone())
-            .or_default()
-            .insert(name.clone(), Rc::clone(&pod));
+        let siblings = self.by_workload.entry(pod.workload.clone()).or_default();
+        siblings.insert(name.clone(), Rc::clone(&pod));
+        if pod.role.is_some() {
+            let instances = self.instances.entry(pod.workload.clone()).or_default();
+            *instances = (*instances).max(siblings.len() as u32);
+        }
 
         let since = previous.map_or(now, |old| old.since);
         self.pods.insert(name, CachedPod { pod, since });
@@ -207,12 +227,22 @@ impl Cache {
             outages.measure(self.ready_pods(workload), now);
             self.outages.insert(workload.clone(), outages);
         }
+
+        for outage in self.role_outages.get_mut(workload).into_iter().flatten() {
+            let pods = self
+                .by_workload
+                .get(workload)
+                .into_iter()
+                .flat_map(Pods::values);
+            outage.measure(pods.map(AsRef::as_ref), now);
+        }
     }
 
     /// Starts to measure a workload's outages.
     pub(super) fn track_outages(&mut self, workload: &WorkloadId) {
         let majority = self
-            .scale(workload)
+            .stateful_sets
+            .get(workload)
             .and_then(|scale| quorum::majority(scale.members as usize));
         self.outages.entry(workload.clone()).or_default().majority = majority.unwrap_or(0);
     }
@@ -262,6 +292,19 @@ impl Cache {
             .count()
     }
 
+    /// Returns `None` if the workload is no database of an operator.
+    pub(super) fn primary(&self, workload: &WorkloadId) -> Option<Primary> {
+        self.instances.get(workload)?;
+        let is_ready = self
+            .pods_of(workload)
+            .any(|pod| pod.is_primary() && pod.is_ready());
+        Some(if is_ready {
+            Primary::Ready
+        } else {
+            Primary::Missing
+        })
+    }
+
     /// Returns ` (POD: PROBLEM)` if a pod of the workload reports a problem, and otherwise nothing.
     pub(super) fn describe_problem(&self, workload: &WorkloadId) -> String {
         for pod in self.active_pods(workload) {
@@ -295,9 +338,15 @@ impl Cache {
             .with_deployment(&key, &<_>::default(), |_, workload, _| query(workload))
     }
 
-    /// Returns the replica count of an existing Deployment or StatefulSet.
+    /// Returns the replica count of an existing Deployment or StatefulSet, or of an operator's database.
     pub(super) fn scale(&self, workload: &WorkloadId) -> Option<Scale> {
         self.with_deployment(workload, |found| Scale::of_deployment(found.deployment))
             .or_else(|| self.stateful_sets.get(workload).copied())
+            .or_else(|| {
+                self.instances
+                    .get(workload)
+                    .copied()
+                    .map(Scale::of_instances)
+            })
     }
 }

@@ -150,7 +150,7 @@ impl<'a> Context<'a> {
             started_at: now,
             now,
             skew: SignedDuration::ZERO,
-            cache: Cache::default(),
+            cache: Cache::new(&proposal.plan.role_services),
             watches: WatchState::Listing,
             is_disconnected: false,
             nodes: Nodes::default(),

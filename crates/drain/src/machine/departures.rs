@@ -5,8 +5,8 @@ mod consent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use belay_core::{PodPhase, quorum};
-use belay_decide::order::{self, AcceptedHarm, Handover, Peers, Readiness, State, Step};
+use belay_core::PodPhase;
+use belay_decide::order::{self, AcceptedHarm, Handover, Peers, Primary, Readiness, State, Step};
 use belay_decide::view::{PodView, STALL_WAIT};
 use belay_forecast::{FindingReason, WorkloadId};
 use jiff::Timestamp;
@@ -47,7 +47,7 @@ struct Departure {
     ready_at: Option<Timestamp>,
     /// The pod runs a Job whose interruption is not accepted.
     awaits_job: bool,
-    /// Its latest step was to wait for its workload's recovery.
+    /// Its latest step was to wait for its workload's recovery or switchover.
     awaits_sibling: bool,
     is_handed_over: bool,
     is_gone: bool,
@@ -77,7 +77,7 @@ pub(super) struct PodDecision {
     pub(super) by_webhook: bool,
     /// The pod's replacement cannot start before the node returns.
     pub(super) is_pinned: bool,
-    /// The workload is down, or lacks its majority, until the pod's replacement is ready.
+    /// The workload is down, or lacks its majority or its primary, until the pod's replacement is ready.
     pub(super) causes_outage: bool,
     /// The pod is evicted without its announced handover, because its workload has no ready pod to protect.
     pub(super) omits_handover: bool,
@@ -236,6 +236,7 @@ impl Departures {
                 rules,
                 readiness: Readiness::Unready,
                 state: State::Running,
+                is_primary: false,
             },
             ready_at,
             awaits_job: awaits_job(cx, plan, id, &pod),
@@ -320,10 +321,11 @@ impl Departures {
             let mut workload = self.observe_workload(cx, plan, index, &others);
             let recovery = &mut workload.recovery;
             self.is_stalled |= recovery.is_stalled && self.count(index, Departure::is_detached) > 0;
-            // Only accepted harm follows from a stall.
-            let ends_wait = recovery.is_stalled
-                && recovery.missing > 0
-                && workload.consent != AcceptedHarm::None;
+            // A stall ends the wait for a switchover. Otherwise only accepted harm follows from it.
+            let awaits_switchover = workload.primary == Some(Primary::Missing)
+                || self.count(index, Departure::is_serving_primary) > 0;
+            let awaits_accepted = recovery.missing > 0 && workload.consent != AcceptedHarm::None;
+            let ends_wait = recovery.is_stalled && (awaits_switchover || awaits_accepted);
             let stalled_at = &mut self.workloads[index].stalled_at;
             *stalled_at = ends_wait.then(|| stalled_at.unwrap_or(cx.now));
             recovery.is_stalled = stalled_at.is_some_and(|at| cx.cache.is_listed_since(at));
@@ -353,22 +355,21 @@ impl Departures {
 
             let view = departure.view;
             departure.awaits_sibling = view.state == State::Running
-                && matches!(step, Step::Wait(order::PodWait::Recovery(_)));
+                && matches!(
+                    step,
+                    Step::Wait(order::PodWait::Recovery(_) | order::PodWait::Switchover)
+                );
             let workload = &self.workloads[view.workload];
             let can_stall = workload.consent != AcceptedHarm::None && workload.stalled_at.is_none();
             if departure.awaits_sibling && can_stall {
                 self.recovering.insert(workload.cached_as.clone());
             }
             let is_running = view.state == State::Running && departure.pod.view.is_active();
-            let order::Workload {
-                members, recovery, ..
-            } = workloads[view.workload];
-            let required = quorum::majority(members as usize).unwrap_or(1);
+            let observed = &workloads[view.workload];
+            let lacks_pods = (observed.recovery.ready as usize) < observed.majority().unwrap_or(1);
             let serves = matches!(view.readiness, Readiness::Ready | Readiness::Interrupted);
             decisions.push(PodDecision {
-                causes_outage: step == Step::Evict
-                    && serves
-                    && (recovery.ready as usize) < required,
+                causes_outage: step == Step::Evict && serves && (lacks_pods || view.is_primary),
                 pod: Rc::clone(&departure.pod),
                 workload: workload.id.clone(),
                 step,
@@ -393,6 +394,7 @@ impl Departures {
         for departure in self.pods.values_mut() {
             if departure.view.workload == index && !departure.is_gone {
                 departure.view.state = departure.state(handovers, evictions, is_scheduled, now);
+                departure.view.is_primary = departure.pod.is_primary();
                 departure.observe_readiness(now);
             }
         }
@@ -455,6 +457,7 @@ impl Departures {
             consent: workload.consent,
             recovery: watch.observe(&seen, now),
             peers,
+            primary: cx.cache.primary(&workload.cached_as),
         }
     }
 
@@ -487,6 +490,10 @@ impl Departures {
 impl Departure {
     fn is_serving(&self) -> bool {
         !self.is_gone && self.view.is_serving()
+    }
+
+    fn is_serving_primary(&self) -> bool {
+        self.is_serving() && self.view.is_primary
     }
 
     fn is_terminating(&self) -> bool {

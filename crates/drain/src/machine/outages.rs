@@ -1,6 +1,9 @@
-//! Measures how long a workload has too few ready pods.
+//! Measures how long a workload, or one of its roles, has too few ready pods.
 
+use belay_forecast::RoleService;
 use jiff::{SignedDuration, Timestamp};
+
+use crate::pod::Pod;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Outages {
@@ -22,6 +25,24 @@ impl Outages {
 
     pub(super) fn is_ongoing(self) -> bool {
         self.without_pod.since.is_some() || self.below_majority.since.is_some()
+    }
+}
+
+/// The time without a ready pod behind a Service that selects one role.
+pub(super) struct RoleOutage {
+    pub(super) role: RoleService,
+    pub(super) outage: Outage,
+}
+
+impl RoleOutage {
+    /// `pods` are those of the role's workload.
+    pub(super) fn measure<'a>(&mut self, mut pods: impl Iterator<Item = &'a Pod>, now: Timestamp) {
+        let is_selected = |pod: &Pod| {
+            let mut selector = self.role.selector.iter();
+            selector.all(|(key, value)| pod.labels.get(key) == Some(value))
+        };
+        let has_ready_pod = pods.any(|pod| pod.is_ready() && is_selected(pod));
+        self.outage.update(!has_ready_pod, now);
     }
 }
 

@@ -12,10 +12,11 @@ use super::context::Context;
 use super::emptying::evictable;
 use super::health;
 use super::node_run::{NodeRun, Phase};
+use super::outages::RoleOutage;
 use super::pause::{Flow, Pause};
 use super::requests::Freshness;
 use crate::protocol::{Reply, Request};
-use crate::summary::{Downtime, Summary};
+use crate::summary::{Downtime, ServiceDowntime, Summary};
 
 /// Reads what the summary needs: the nodes, their health, and whether the interrupted Jobs have failed.
 pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
@@ -139,6 +140,17 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
         ))
     });
 
+    for RoleOutage { role, outage } in cx.cache.role_outages.values().flatten() {
+        let observed_seconds = outage.seconds(cx.now);
+        if observed_seconds > 0 && needs_pods(cx, &role.workload) {
+            summary.services.push(ServiceDowntime {
+                service: role.service.clone(),
+                workload: role.workload.clone(),
+                observed_seconds,
+                ongoing: outage.since.is_some(),
+            });
+        }
+    }
     summary
 }
 

@@ -3,6 +3,7 @@
 mod applications;
 mod bad_updates;
 mod consent;
+mod databases;
 mod evictions;
 mod guards;
 mod maintenance;

@@ -11,7 +11,7 @@ use belay_testing::chance::SeededRng;
 
 use super::scenario::{FOREVER, Fault, Maintenance, Pulls, Scenario, Seconds};
 use super::simulation::Report;
-use super::workload::{Kind, Strategy};
+use super::workload::{Kind, Strategy, Workload};
 
 pub(super) fn generate(seed: u64) -> Scenario {
     let mut rng = SeededRng::from_seed(seed);
@@ -23,6 +23,8 @@ pub(super) fn generate(seed: u64) -> Scenario {
     };
     scenario.nodes = cluster::nodes(&mut rng);
     scenario.workloads = cluster::workloads(&mut rng, &scenario.nodes);
+    let storage = cluster::storage(&mut rng, seed, &scenario.nodes);
+    scenario.workloads.extend(storage);
     scenario.flags = flags::generate(&mut rng, &scenario);
     scenario.incidents = faults::generate(&mut rng, &scenario);
     scenario.is_compared_with_forecast =
@@ -76,6 +78,11 @@ fn can_succeed(scenario: &Scenario) -> bool {
         workload.kind == Kind::StatefulSet || workload.strategy == Strategy::Recreate
     });
     if may_need_restart && !scenario.flags.accepts_restarts() {
+        return false;
+    }
+
+    // A fault can separate the pods of a disk for good.
+    if scenario.workloads.iter().any(Workload::shares_disk) && !scenario.incidents.is_empty() {
         return false;
     }
 

@@ -10,6 +10,7 @@ mod other_actors;
 mod outcomes;
 mod pre_pulls;
 mod returns;
+mod roles;
 mod stops;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -384,6 +385,7 @@ impl Referee {
         {
             if pod.is_serving() {
                 self.check_peers_have_recovered(pod, model)?;
+                self.check_role_has_moved(pod, model)?;
             }
             self.note_removal(pod, model);
         }

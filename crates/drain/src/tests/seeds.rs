@@ -57,6 +57,10 @@ const SITUATIONS: &[Situation] = &[
         lines: &["Waiting*would run on one node"],
     },
     Situation {
+        name: "a primary leaves after its switchover",
+        lines: &["pod pg-0*as unhealthy", "Evicted shop/pg-0", "exit with 0"],
+    },
+    Situation {
         name: "a webhook is handed over",
         lines: &["Detached shop/certs-0"],
     },

@@ -9,6 +9,8 @@ pub(super) const NAMESPACE: &str = "shop";
 pub(super) enum Kind {
     Deployment,
     StatefulSet,
+    /// A Cluster of CloudNativePG. Its first pod starts as the primary.
+    Cluster,
     DaemonSet,
     StaticPod,
     Job,
@@ -45,6 +47,7 @@ pub(super) struct Workload {
     /// The first pods have a `nodeName`, so they start on a cordoned node too.
     pub(super) is_bound: bool,
     pub(super) tolerates_cordon: bool,
+    /// All its pods use one claim, whose volume attaches to one node.
     pub(super) has_volume: bool,
     pub(super) millicores: u32,
     pub(super) startup: Seconds,
@@ -52,7 +55,7 @@ pub(super) struct Workload {
     pub(super) shutdown: Seconds,
     /// When the containers exit with 0.
     pub(super) runtime: Seconds,
-    /// The `minAvailable` of its PodDisruptionBudget.
+    /// The `minAvailable` of its PodDisruptionBudget. For a Cluster, any value enables the operator's budgets.
     pub(super) min_available: Option<usize>,
     pub(super) exposure: Option<Exposure>,
     /// Its Service selects all workloads with this value.
@@ -97,6 +100,17 @@ impl Workload {
         Self {
             application: Some("ring"),
             ..Self::stateful_set(name, nodes).exposed(Exposure::ClusterIp)
+        }
+    }
+
+    pub(super) fn postgres(name: Name, nodes: &[Name]) -> Self {
+        Self::new(Kind::Cluster, name, nodes).exposed(Exposure::ClusterIp)
+    }
+
+    pub(super) fn sharing_disk(name: Name, node: Name) -> Self {
+        Self {
+            has_volume: true,
+            ..Self::deployment(name, &[node, node])
         }
     }
 
@@ -176,6 +190,10 @@ impl Workload {
 
     pub(super) fn is_task(&self) -> bool {
         matches!(self.kind, Kind::Job | Kind::BarePod)
+    }
+
+    pub(super) fn shares_disk(&self) -> bool {
+        self.has_volume && self.nodes.len() > 1
     }
 
     pub(super) fn has_node_port(&self) -> bool {

@@ -13,6 +13,9 @@ use crate::query::OutageScope;
 /// Returns the advice for a replacement pod that finds no node.
 pub(crate) fn no_node(inventory: &Inventory<'_>, obstacle: Obstacle, is_outage: bool) -> String {
     let change = match obstacle {
+        Obstacle::Claim => {
+            return "# No node helps. Create or repair the pod's PersistentVolumeClaim.".to_owned();
+        }
         Obstacle::NodeConstraints => {
             "# No other node matches the pod's nodeSelector, node affinity and tolerations.\n\
              # Label or add a node that matches them, or relax them."

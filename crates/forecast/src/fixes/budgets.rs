@@ -1,7 +1,7 @@
 //! The advice for PodDisruptionBudgets that block a drain.
 
 use belay_core::operators::Operator;
-use belay_simulate::drain::{BudgetIndex, PodIndex};
+use belay_simulate::drain::{BudgetIndex, Obstacle, PodIndex};
 
 use super::{comment, new_nodes_hint, risk_of_second_replica, safe};
 use crate::inventory::Inventory;
@@ -25,7 +25,7 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
     }
     if object.operator() == Some(Operator::CloudNativePg) {
         let remedy = if inventory.is_single_instance(pod) {
-            "Set spec.instances of the Cluster to at least 2."
+            "Set spec.instances of the Cluster to at least 2. If an outage is acceptable, set spec.enablePDB: false instead."
         } else {
             "Repair the standbys, which are not ready."
         };
@@ -79,7 +79,13 @@ fn relax_limit(inventory: &Inventory<'_>, index: usize, budget_name: &str) -> St
     ))
 }
 
-pub(crate) fn used_by_pending(inventory: &Inventory<'_>) -> String {
+pub(crate) fn used_by_pending(inventory: &Inventory<'_>, obstacle: Obstacle) -> String {
+    if obstacle == Obstacle::Volume {
+        return comment(
+            "The Pending pod needs a node that can attach its volume. Uncordon or add such a node before this drain. \
+             Relaxing the budget instead lets the drain stop the remaining pods.",
+        );
+    }
     format!(
         "# Add a node for the Pending pod, or lower the requests.\n\
          # Relaxing the budget instead lets the drain stop the remaining pods.\n{}",

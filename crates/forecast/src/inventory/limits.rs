@@ -1,6 +1,6 @@
 //! What the budgets allow, given the workloads of their pods.
 
-use belay_core::operators::{Operator, Requirement};
+use belay_core::operators::{Operator, Requirement, Role};
 use belay_decide::order::nodes::Stage;
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, PodIndex, Scale};
 
@@ -17,6 +17,27 @@ pub(super) struct BudgetSize {
 }
 
 impl Inventory<'_> {
+    /// Adds each instance without a role to the budgets of the standbys, because it gets their label before it is ready.
+    pub(super) fn add_future_standbys(&mut self) {
+        let has_role = |pod: &PodIndex, role| self.pod(*pod).role == Some(role);
+        let mut additions = Vec::new();
+        for pod in self.pods().filter(|pod| has_role(pod, Role::Unassigned)) {
+            let mut siblings = self.members(self.pod(pod).workload).iter();
+            if let Some(standby) = siblings.find(|other| has_role(other, Role::Standby)) {
+                additions.extend(
+                    self.budgets
+                        .of(*standby)
+                        .iter()
+                        .map(|budget| (*budget, pod)),
+                );
+            }
+        }
+
+        for (budget, pod) in additions {
+            self.budgets.select(budget, pod);
+        }
+    }
+
     /// Computes the counts, the operator and the size of each budget.
     pub(crate) fn count_budgets(&mut self) {
         self.counts = self
@@ -39,7 +60,7 @@ impl Inventory<'_> {
     fn size(&self, budget: BudgetIndex) -> BudgetSize {
         let mut size = BudgetSize::default();
         for pod in self.budget_pods(budget) {
-            if !self.pod(pod).is_terminating || self.workload_of(pod).is_stateful_set() {
+            if !self.pod(pod).is_terminating || self.workload_of(pod).has_members() {
                 size.pods += 1;
             }
             if self.is_healthy(pod) || self.is_starting(pod) {
@@ -92,8 +113,9 @@ impl Inventory<'_> {
     /// Returns the stage of a node with these pods in an upgrade.
     pub(crate) fn stage(&self, node: &String, pods: &[PodIndex]) -> Stage {
         let is_primary = |pod: &PodIndex| {
-            self.operator_of(*pod)
-                .is_some_and(|operator| operator.profile().requirement.is_switchover())
+            let operator = self.operator_of(*pod);
+            self.pod(*pod).role == Some(Role::Primary)
+                || operator.is_some_and(|operator| operator.profile().requirement.is_switchover())
         };
         if self.control_plane.nodes.contains(node) {
             Stage::ControlPlane
@@ -203,7 +225,7 @@ impl Inventory<'_> {
             && self
                 .members(self.pod(primary).workload)
                 .iter()
-                .any(|pod| *pod != primary && self.pod(*pod).is_ready)
+                .any(|pod| *pod != primary && (self.pod(*pod).is_ready || self.is_starting(*pod)))
     }
 
     /// Returns whether the pod's workload should have exactly one pod.

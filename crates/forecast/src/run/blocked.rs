@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use belay_core::eviction::Treatment;
+use belay_core::operators::Role;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use super::Run;
@@ -74,10 +75,9 @@ impl Run<'_> {
 
     /// Reports the pods whose eviction their budgets deny.
     fn report_budgets(&mut self, pods: Vec<PodIndex>, node: NodeIndex) {
-        let inventory = self.inventory;
         let mut usages: BTreeMap<BudgetIndex, BudgetUsage> = BTreeMap::new();
         for pod in pods {
-            let budgets = inventory.budgets.of(pod);
+            let budgets = self.budgets_of(pod);
             let (reason, is_certain) = match budgets {
                 [budget] => {
                     let usage = *usages.entry(*budget).or_insert_with(|| self.usage(*budget));
@@ -180,14 +180,14 @@ impl Run<'_> {
 
         // The input does not show whether `forceUpgrade` skips the check of AKS (Azure/AKS#4860), after which the
         // operator opens the budget.
-        let may_open = inventory.operator_of(pod).is_some()
+        let may_open = self.gate(pod).is_some()
             && self
                 .drain_of(pod)
                 .is_some_and(|drain| drain.strategy.rejects_closed_budgets);
         (reason, !usage.is_size_uncertain && !may_open)
     }
 
-    /// Describes a budget that is used up by the replacement `pending`, which is rejected or has no node.
+    /// Describes a budget that is used up by the replacement `pending`, which is rejected, has no node or lacks its disk.
     fn describe_pending_replacement(
         &mut self,
         pod: PodIndex,
@@ -206,18 +206,31 @@ impl Run<'_> {
                 fix: fixes::rejected(&rejection),
             });
             rejection.is_certain
+        } else if let Some(holder) = self.disk_holder(pending) {
+            self.describe(pod, reason, || Description {
+                message: messages::used_by_pending(
+                    inventory,
+                    budget,
+                    &messages::disk_in_use(holder.claim),
+                ),
+                fix: fixes::SHARED_DISK.to_owned(),
+            });
+            true
         } else {
             let refusal = self.explain(pending);
-            self.describe(pod, reason, || Description {
-                message: messages::used_by_pending(inventory, budget, &refusal.message),
-                fix: fixes::used_by_pending(inventory),
-            });
+            let message = if self.replica(pending).is_original() {
+                messages::used_by_unscheduled(inventory, budget, pending, &refusal.message)
+            } else {
+                messages::used_by_pending(inventory, budget, &refusal.message)
+            };
+            let fix = fixes::used_by_pending(inventory, self.state.obstacle(pending));
+            self.describe(pod, reason, || Description { message, fix });
             refusal.is_certain
         };
 
         // Workloads that share a budget race for it.
         let workload = inventory.pod(pod).workload;
-        let is_shared = inventory
+        let is_shared = self
             .budget_pods(budget)
             .any(|other| inventory.pod(other).workload != workload);
         (reason, is_cause_certain && !is_shared)
@@ -230,12 +243,18 @@ impl Run<'_> {
             ..BudgetUsage::default()
         };
 
-        for pod in inventory.budget_pods(budget) {
+        for pod in self.budget_pods(budget) {
             let replica = self.replica(pod);
             let facts = inventory.pod(pod);
-            let is_replacement = replica.removal.is_some();
+            let is_replacement = replica.removal.is_some() || facts.role == Some(Role::Unassigned);
             if replica.stage != Stage::Absent {
                 usage.pods += 1;
+            }
+
+            if self.lacks_disk(pod) {
+                usage.pending += 1;
+                usage.first_pending.get_or_insert(pod);
+                continue;
             }
 
             let is_under_way = match replica.stage {
@@ -251,7 +270,7 @@ impl Run<'_> {
                 Stage::Absent => {
                     // A StatefulSet replaces a pod that terminates in the input only once it is gone.
                     let may_be_counted =
-                        !facts.is_terminating || inventory.workload_of(pod).is_stateful_set();
+                        !facts.is_terminating || inventory.workload_of(pod).has_members();
                     usage.is_size_uncertain |= may_be_counted;
                 }
                 Stage::Unplaced | Stage::Rejected if is_replacement => {

@@ -171,7 +171,7 @@ impl Run<'_> {
     /// of availability.
     fn violated_budget(&self, pod: PodIndex) -> Option<BudgetIndex> {
         let inventory = self.inventory;
-        inventory.budgets.of(pod).iter().copied().find(|budget| {
+        self.budgets_of(pod).iter().copied().find(|budget| {
             let object = &inventory.budget(*budget).object;
             let is_violated = inventory
                 .counts(*budget)
@@ -270,6 +270,7 @@ impl Run<'_> {
         pods.extend(std::mem::take(&mut self.replacements.uncreated));
 
         let mut is_degraded = self.report_rejected();
+        is_degraded |= self.report_unattached();
         let mut obstacles: BTreeMap<usize, Obstacle> = BTreeMap::new();
         for pod in pods {
             let replica = self.replica(pod);
@@ -375,7 +376,7 @@ impl Run<'_> {
         }
 
         let own_pods = self.health.ready_pods(workload);
-        let is_allowed = inventory.budgets.of(removed).iter().all(|budget| {
+        let is_allowed = self.budgets_of(removed).iter().all(|budget| {
             let other_pods = self.health.healthy_pods(*budget).saturating_sub(own_pods);
             inventory.allows(*budget, other_pods + 1, true)
         });
@@ -407,7 +408,7 @@ impl Run<'_> {
             .count();
 
         // Workloads that share a budget race for it.
-        let is_predictable = inventory.budgets.of(last).iter().all(|budget| {
+        let is_predictable = self.budgets_of(last).iter().all(|budget| {
             inventory.budget(*budget).pods.len() <= members.len()
                 && !inventory.depends_on_inferred_scale(*budget)
         });

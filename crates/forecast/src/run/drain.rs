@@ -334,7 +334,7 @@ impl Run<'_> {
             has_held: false,
             timeout,
             forces: client.forces,
-            erases_node: client.surge > 0,
+            erases_node: client.surge > 0 || strategy.scales_down,
             is_evicting: true,
             result: NodeResult::Drained,
         };
@@ -536,6 +536,9 @@ impl Run<'_> {
             return;
         };
 
+        if drain.erases_node && drain.result != NodeResult::Blocked {
+            self.report_idle_volume(node);
+        }
         self.record_handovers(node, &drain.departures);
         self.mark_race_winners(&drain.pods);
         // Concurrent drains can all notice in the same second that their pods are gone.

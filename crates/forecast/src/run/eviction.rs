@@ -122,13 +122,11 @@ impl Denials {
     /// Returns the denials of `pods`. `contains` must be true exactly for them, so that the shorter list can be read.
     pub(super) fn among(
         &self,
-        pods: &[PodIndex],
+        pods: impl ExactSizeIterator<Item = PodIndex>,
         contains: impl Fn(PodIndex) -> bool,
     ) -> Vec<(PodIndex, Denial)> {
         if pods.len() < self.0.len() {
-            pods.iter()
-                .filter_map(|pod| Some((*pod, self.get(*pod)?)))
-                .collect()
+            pods.filter_map(|pod| Some((pod, self.get(pod)?))).collect()
         } else {
             self.iter().filter(|(pod, _)| contains(*pod)).collect()
         }
@@ -187,7 +185,7 @@ impl<'a> Run<'a> {
         match handover {
             // The API server rejects the eviction of a pod with several budgets. Belay allows the request shortly
             // before the pod terminates, so a retry in that time fails the drain.
-            Some(_) if self.inventory.budgets.of(pod).len() > 1 => {
+            Some(_) if self.budgets_of(pod).len() > 1 => {
                 self.replica_mut(pod).is_certain = false;
                 self.check_budgets(pod);
             }
@@ -212,7 +210,7 @@ impl<'a> Run<'a> {
         let Some(drain) = self.drain_of(pod) else {
             return false;
         };
-        let budgets = inventory.budgets.of(pod);
+        let budgets = self.budgets_of(pod);
 
         match drain.rules.budget_check {
             BudgetCheck::Karpenter => self.is_denied_by_budgets(pod),
@@ -276,7 +274,7 @@ impl<'a> Run<'a> {
     /// Like [`Self::is_denied_by_budgets`], with additional healthy pods.
     pub(super) fn is_denied_by_budgets_with(&self, pod: PodIndex, added: u32) -> bool {
         let inventory = self.inventory;
-        let statuses = inventory.budgets.of(pod).iter().map(|budget| {
+        let statuses = self.budgets_of(pod).iter().map(|budget| {
             let healthy = self.health.healthy_pods(*budget) + added;
             inventory
                 .budget(*budget)
@@ -339,10 +337,10 @@ impl<'a> Run<'a> {
 
     /// Schedules a retry of the evictions that a budget denies, if that budget also selects the pod that became ready.
     pub(super) fn schedule_retries(&mut self, ready: PodIndex) {
-        let budgets = &self.inventory.budgets;
-        for budget in budgets.of(ready) {
-            let pods = &self.inventory.budget(*budget).pods;
-            let is_selected = |pod| budgets.of(pod).contains(budget);
+        for budget in self.budgets_of(ready) {
+            let originals = self.inventory.budget(*budget).pods.iter();
+            let pods = originals.map(|pod| self.health.with_labels_of(*pod));
+            let is_selected = |pod| self.budgets_of(pod).contains(budget);
             for (pod, denial) in self.denied.among(pods, is_selected) {
                 if denial == Denial::BY_BUDGET {
                     self.schedule_retry(pod);

@@ -257,9 +257,10 @@ impl Run<'_> {
 
     /// Returns the denials of the pods of a workload.
     fn denials_of(&self, workload: usize) -> Vec<(PodIndex, Denial)> {
-        self.denied.among(self.inventory.members(workload), |pod| {
-            self.inventory.pod(pod).workload == workload
-        })
+        self.denied
+            .among(self.inventory.members(workload).iter().copied(), |pod| {
+                self.inventory.pod(pod).workload == workload
+            })
     }
 
     /// Returns whether `surgeReplicas` allows another replacement for the pod's workload.

@@ -1,5 +1,7 @@
 //! The state of each pod, and the number of ready pods per workload and budget.
 
+use std::collections::BTreeMap;
+
 use belay_decide::order::PodRules;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
@@ -154,6 +156,8 @@ pub(super) struct Health {
     ready: Vec<u32>,
     /// The number of ready pods of each budget.
     healthy: Vec<u32>,
+    /// For each pod whose role has changed, the pod of the input whose labels it has now.
+    labels: BTreeMap<PodIndex, PodIndex>,
 }
 
 impl Health {
@@ -162,6 +166,7 @@ impl Health {
             replicas: vec![Replica::default(); inventory.model.pod_count()],
             ready: vec![0; inventory.workloads.len()],
             healthy: vec![0; inventory.budgets.all().len()],
+            labels: BTreeMap::new(),
         };
         for pod in inventory.pods() {
             health.restore(inventory, pod);
@@ -173,11 +178,11 @@ impl Health {
     pub(super) fn restore(&mut self, inventory: &Inventory<'_>, pod: PodIndex) {
         let facts = inventory.pod(pod);
         let node = inventory.model.initial_node(pod);
-        let is_stateful = inventory.workload_of(pod).is_stateful_set();
+        let is_member = inventory.workload_of(pod).has_members();
         let stage = match (node, facts.is_terminating) {
             (Some(node), false) => Stage::Bound(node),
             (None, false) => Stage::Unplaced,
-            (Some(_), true) if is_stateful => Stage::Uncreated,
+            (Some(_), true) if is_member => Stage::Uncreated,
             // Other controllers are assumed to have created the replacement of a terminating pod already.
             (_, true) => Stage::Absent,
         };
@@ -202,8 +207,44 @@ impl Health {
 
         let update = |count: &mut u32| *count = if is_ready { *count + 1 } else { *count - 1 };
         update(&mut self.ready[inventory.pod(pod).workload]);
-        for budget in inventory.budgets.of(pod) {
+        for budget in inventory.budgets.of(self.labelled_like(pod)) {
             update(&mut self.healthy[budget.0]);
+        }
+    }
+
+    /// Returns the pod of the input whose labels a pod has now.
+    pub(super) fn labelled_like(&self, pod: PodIndex) -> PodIndex {
+        self.labels.get(&pod).copied().unwrap_or(pod)
+    }
+
+    /// Returns the pod that now has the labels of a pod of the input.
+    pub(super) fn with_labels_of(&self, original: PodIndex) -> PodIndex {
+        // The labels are only exchanged, so this returns to the original.
+        let mut pod = original;
+        while self.labelled_like(pod) != original {
+            pod = self.labelled_like(pod);
+        }
+        pod
+    }
+
+    /// Exchanges the roles of two pods, and with them their budgets.
+    pub(super) fn exchange_labels(
+        &mut self,
+        inventory: &Inventory<'_>,
+        one: PodIndex,
+        other: PodIndex,
+    ) {
+        let readiness = [one, other].map(|pod| (pod, self.replicas[pod.0].is_ready));
+        for (pod, _) in readiness {
+            self.set_ready(inventory, pod, false);
+        }
+
+        let labels_of_one = self.labelled_like(one);
+        self.labels.insert(one, self.labelled_like(other));
+        self.labels.insert(other, labels_of_one);
+
+        for (pod, is_ready) in readiness {
+            self.set_ready(inventory, pod, is_ready);
         }
     }
 

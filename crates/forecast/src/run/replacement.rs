@@ -11,6 +11,7 @@ use belay_simulate::drain::{NodeIndex, Placed, PodIndex, Refusal};
 
 use super::Run;
 use super::admission::RejectedPods;
+use super::disks::Unattached;
 use super::health::{Cause, Removal, Replica, Stage};
 use super::queue::EventKind;
 use crate::report::PodOutcome;
@@ -34,6 +35,8 @@ pub(super) struct Replacements<'a> {
     pub(super) backlog: Vec<PodIndex>,
     /// The oldest pods of a long backlog, if no node returns. They are retried only after the last drain.
     pub(super) parked: Vec<PodIndex>,
+    /// The replacements that wait for a pod on another node to release their disk.
+    pub(super) unattached: Vec<Unattached>,
     /// The pods that were preempted, which an outage scenario must restore.
     pub(super) victims: Vec<PodIndex>,
 }
@@ -85,6 +88,7 @@ impl Run<'_> {
         let is_certain = before.is_certain && cause != Cause::Assumed && !races;
         self.report_side_effects(pod, node, cause, is_certain);
         self.denied.remove(pod);
+        self.cancel_disk_wait(pod);
 
         // A pod that is only assumed to be deleted shows neither a time nor a replacement.
         let row = if cause == Cause::Assumed {
@@ -311,6 +315,12 @@ impl Run<'_> {
         let row = before.removal.and_then(|removal| removal.row);
         let name = self.node_name(placed.node);
         self.update_row(row, |row, _| row.to = Some(name));
+        if !self.await_disk(pod, startup - delay, placed.is_only_choice) {
+            self.schedule_readiness(pod, startup);
+        }
+    }
+
+    pub(super) fn schedule_readiness(&mut self, pod: PodIndex, startup: u64) {
         if self.inventory.becomes_ready(pod) {
             self.schedule(self.now + startup, pod, EventKind::Ready);
         }

@@ -6,7 +6,6 @@ use belay_simulate::drain::{NodeIndex, PodIndex};
 use super::Run;
 use super::eviction::Denial;
 use super::health::Cause;
-use crate::facts::Storage;
 use crate::findings::Description;
 use crate::report::{FindingReason, Severity};
 use crate::{fixes, messages};
@@ -38,13 +37,15 @@ impl Run<'_> {
         } else {
             None
         };
-        let erases_node = is_real && drain.is_some_and(|drain| drain.erases_node);
+        let erases_node = drain.is_some_and(|drain| drain.erases_node);
         let waits_until_empty = drain.is_some_and(|drain| drain.strategy.waits_until_empty);
         let is_serving = is_drain && self.replica(pod).is_ready;
 
-        if erases_node && facts.storage == Storage::HostPath && inventory.is_replaced(pod) {
-            self.report(pod, FindingReason::NodeDataLost, node, false);
+        self.report_lost_data(pod, node, cause, erases_node, is_certain);
+        if is_serving && is_real {
+            self.fail_over(pod, node, is_certain);
         }
+
         if cause == Cause::Evicted && self.ignores_min_ready(pod) {
             self.report(pod, FindingReason::MinReadySecondsIgnored, node, false);
         }
@@ -56,14 +57,8 @@ impl Run<'_> {
         }
 
         // These are as certain as the removal.
-        if erases_node && facts.storage == Storage::Local {
-            self.report(pod, FindingReason::NodeDataLost, node, is_certain);
-        }
         if is_real && inventory.controller(pod) == Controller::None {
             self.report(pod, FindingReason::UnmanagedPod, node, is_certain);
-        }
-        if facts.has_local_data {
-            self.report(pod, FindingReason::LocalDataLost, node, is_certain);
         }
         if is_serving && facts.lacks_pre_stop {
             self.report(pod, FindingReason::NoPreStop, node, is_certain);

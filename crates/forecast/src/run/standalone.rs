@@ -93,6 +93,7 @@ impl Run<'_> {
                 DeparturePhase::Queued
             };
             self.set_departure(node, pod, Departure { rules, phase });
+            self.expect_switchover(pod);
         }
 
         self.plan_pre_pulls(node);

@@ -99,6 +99,8 @@ impl Run<'_> {
             self.replica_mut(pod).terminating_on = None;
             self.create(pod);
         }
+        self.retry_disks();
+        self.retry_operators();
     }
 
     /// Records a drain's wait for the pod, if it exceeds [`USUAL_WAIT_SECONDS`] and is the longest so far.

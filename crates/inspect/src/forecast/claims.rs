@@ -1,11 +1,11 @@
 //! Determines where the data of each pod is, and which workloads would share a volume that only one node can mount.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use belay_cluster::project::{self, VolumeClaim};
 use belay_cluster::watch::subset::ClaimSubset;
-use belay_forecast::{Facts, Storage, Workload};
-use belay_objects::{Object, PersistentVolumeSpec, Pod};
+use belay_forecast::{Facts, OnlyCopy, Storage, Workload};
+use belay_objects::{Object, Pod};
 
 use super::indexes::{PodIndex, WorkloadIndex};
 
@@ -13,31 +13,18 @@ struct BoundClaim {
     claim: VolumeClaim,
     /// The name of its PersistentVolume, or empty.
     volume: String,
+    is_deleted: bool,
 }
 
 struct Volume {
-    storage: Storage,
-    /// The CSI driver, or empty.
-    driver: String,
+    is_local: bool,
+    /// Empty in an old snapshot.
+    reclaim_policy: String,
 }
 
-impl Volume {
-    fn new(spec: &PersistentVolumeSpec) -> Self {
-        let storage = if spec.local.is_some() || spec.host_path.is_some() {
-            Storage::Local
-        } else if spec.csi.is_some() || spec.aws_elastic_block_store.is_some() {
-            Storage::Attached
-        } else {
-            Storage::Shared
-        };
-        let driver = spec
-            .csi
-            .as_ref()
-            .map(|csi| csi.driver.clone())
-            .unwrap_or_default();
-        Self { storage, driver }
-    }
-}
+/// The values of `app.kubernetes.io/component` with which charts mark a pod that has no data, or only a copy.
+const SECONDARY_COMPONENTS: [&str; 6] =
+    ["arbiter", "hidden", "read", "replica", "secondary", "slave"];
 
 /// A pod with a claim or a `hostPath` volume.
 struct PodWithStorage {
@@ -53,8 +40,6 @@ pub(super) struct Claims {
     by_name: HashMap<String, HashMap<String, BoundClaim>>,
     /// The PersistentVolumes by name.
     volumes: HashMap<String, Volume>,
-    /// The CSI drivers whose volumes are mounted without an attachment.
-    unattached_drivers: HashSet<String>,
     /// The claims that every replica would mount.
     shared: BTreeMap<WorkloadIndex, Vec<String>>,
     pods: Vec<PodWithStorage>,
@@ -67,6 +52,7 @@ impl Claims {
                 let bound = BoundClaim {
                     claim: project::claim(&ClaimSubset::from(&**claim)),
                     volume: claim.spec.volume_name.clone(),
+                    is_deleted: claim.metadata.deletion_timestamp.is_some(),
                 };
                 self.by_name
                     .entry(claim.metadata.namespace.clone())
@@ -74,11 +60,12 @@ impl Claims {
                     .insert(claim.metadata.name.clone(), bound);
             }
             Object::PersistentVolume(volume) => {
-                self.volumes
-                    .insert(volume.metadata.name.clone(), Volume::new(&volume.spec));
-            }
-            Object::CsiDriver(driver) if driver.spec.attach_required == Some(false) => {
-                self.unattached_drivers.insert(driver.metadata.name.clone());
+                let spec = &volume.spec;
+                let known = Volume {
+                    is_local: spec.local.is_some() || spec.host_path.is_some(),
+                    reclaim_policy: spec.persistent_volume_reclaim_policy.clone(),
+                };
+                self.volumes.insert(volume.metadata.name.clone(), known);
             }
             _ => {}
         }
@@ -130,7 +117,7 @@ impl Claims {
             .map(|bound| bound.volume.as_str())
     }
 
-    /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`].
+    /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`], and finds the deleted claims.
     pub(super) fn apply(&self, facts: &mut Facts) {
         for (workload_index, names) in &self.shared {
             let workload = &mut facts.workloads[workload_index.0];
@@ -147,26 +134,56 @@ impl Claims {
             let of_claims = user.claims.iter().map(|name| self.storage(namespace, name));
             let of_host_path = user.has_host_path.then_some(Storage::HostPath);
             pod.storage = of_claims.chain(of_host_path).max().unwrap_or_default();
+
+            let mut claims = user.claims.iter();
+            let deleted = claims.find_map(|name| self.deleted_claim(namespace, name));
+            pod.only_copy = deleted.or(pod.only_copy.take());
         }
     }
 
     /// Returns where a claim's data is. A claim or volume that is not in the input is treated as shared.
     fn storage(&self, namespace: &str, name: &str) -> Storage {
-        let Some(bound) = self.find(namespace, name) else {
-            return Storage::Shared;
-        };
-        let Some(volume) = self.volumes.get(&bound.volume) else {
-            return Storage::Shared;
-        };
-
-        match volume.storage {
-            Storage::Attached if !bound.claim.is_exclusive => Storage::Shared,
-            Storage::Attached if self.unattached_drivers.contains(&volume.driver) => {
-                Storage::Shared
-            }
-            storage => storage,
+        let volume = self
+            .find(namespace, name)
+            .and_then(|bound| self.volumes.get(&bound.volume));
+        if volume.is_some_and(|volume| volume.is_local) {
+            Storage::Local
+        } else {
+            Storage::Shared
         }
     }
+
+    /// Describes a claim that is being deleted, unless its volume outlasts it.
+    fn deleted_claim(&self, namespace: &str, name: &str) -> Option<OnlyCopy> {
+        let bound = self
+            .find(namespace, name)
+            .filter(|bound| bound.is_deleted)?;
+        let policy = self
+            .volumes
+            .get(&bound.volume)
+            .map_or("", |volume| &volume.reclaim_policy);
+        let has_data = !bound.volume.is_empty();
+        (has_data && policy != "Retain").then(|| OnlyCopy::DeletedClaim {
+            claim: name.to_owned(),
+            is_certain: !policy.is_empty(),
+        })
+    }
+}
+
+/// Describes the `emptyDir` volume with a database's data directory. The database of a task, such as a CI job, is
+/// temporary anyway.
+pub(super) fn database_on_empty_dir(pod: &Pod) -> Option<OnlyCopy> {
+    let component = pod.metadata.label("app.kubernetes.io/component");
+    if pod.runs_to_completion() || component.is_some_and(|it| SECONDARY_COMPONENTS.contains(&it)) {
+        return None;
+    }
+
+    let has_data = |name: &String| pod.spec.containers.iter().any(|it| it.data_volume == *name);
+    let mut volumes = pod.spec.volumes.iter();
+    let volume = volumes.find(|volume| volume.empty_dir.is_some() && has_data(&volume.name))?;
+    Some(OnlyCopy::EmptyDir {
+        volume: volume.name.clone(),
+    })
 }
 
 /// Returns the names of the PersistentVolumeClaims that a pod's volumes specify.

@@ -7,7 +7,7 @@ use belay_snapshot::Related;
 
 /// A Service with a selector.
 pub(super) struct Service {
-    selector: BTreeMap<String, String>,
+    pub(super) selector: BTreeMap<String, String>,
     pub(super) name: ServiceRef,
     pub(super) is_load_balancer: bool,
     /// The type is `LoadBalancer`, and a node forwards its traffic only to the pods on that node.

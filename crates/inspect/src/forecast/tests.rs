@@ -6,6 +6,8 @@ mod members;
 mod ongoing;
 mod operators;
 mod releases;
+mod roles;
+mod storage;
 
 use std::path::Path;
 

@@ -67,7 +67,7 @@ impl TrackedWorkload {
 
 /// The workloads of the pods that were added.
 pub(super) struct Workloads {
-    services: Services,
+    pub(super) services: Services,
     specs: HashMap<ControllerKey, ControllerSpec>,
     set_owners: ReplicaSetOwners,
     positions: HashMap<ControllerKey, usize>,
@@ -108,8 +108,8 @@ impl Workloads {
 
         let tracked = &mut self.tracked[position];
         tracked.pod_count += 1;
-        // A detached pod has already been replaced.
-        let is_replica = pod.metadata.deletion_timestamp.is_none()
+        // A detached pod has already been replaced. So has a terminating one, unless it is an instance of a database.
+        let is_replica = (pod.metadata.deletion_timestamp.is_none() || pod.instances().is_some())
             && pod.metadata.pod_controller() != Controller::Detached;
         if tracked.workload.is_inferred && is_replica {
             tracked.workload.replicas = tracked.workload.replicas.map(|count| count + 1);

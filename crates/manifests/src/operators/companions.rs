@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::labels::{APP_NAME, CNPG_CLUSTER};
+use belay_core::labels::{APP_NAME, CNPG_CLUSTER, CNPG_INSTANCE_ROLE};
 
 use super::OperatorKind;
-use super::postgres::{INSTANCE_LABEL, PRIMARY, REPLICA, ROLE_LABEL};
+use super::postgres::{INSTANCE_LABEL, PRIMARY, REPLICA};
 use super::table::{LEADER_WORKER_SET_NAME, POOLER_NAME, RAY_CLUSTER, RAY_HEAD_LABEL};
 use crate::fields::{Field, InvalidField};
 
@@ -90,8 +90,8 @@ fn postgres(spec: &Field<'_>, name: &str) -> Result<Vec<Companion>, InvalidField
         min_available: protects_replicas.then_some(instances.saturating_sub(2)),
     };
 
-    let primary = [(CNPG_CLUSTER, name), (ROLE_LABEL, PRIMARY)];
-    let replicas = [(CNPG_CLUSTER, name), (ROLE_LABEL, REPLICA)];
+    let primary = [(CNPG_CLUSTER, name), (CNPG_INSTANCE_ROLE, PRIMARY)];
+    let replicas = [(CNPG_CLUSTER, name), (CNPG_INSTANCE_ROLE, REPLICA)];
     Ok(vec![
         companion(primary_budget, format!("{name}-primary"), &primary),
         companion(replica_budget, name.to_owned(), &replicas),

@@ -1,6 +1,6 @@
 //! CloudNativePG. Its pods are built in `pkg/specs/pods.go`.
 
-use belay_core::labels::{CNPG_CLUSTER, CNPG_POD_ROLE, HOSTNAME};
+use belay_core::labels::{CNPG_CLUSTER, CNPG_INSTANCE_ROLE, CNPG_POD_ROLE, HOSTNAME};
 use belay_objects::{
     Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, Pod,
     PodAffinity, PodTerm, PreferredPodTerm,
@@ -13,12 +13,11 @@ use crate::workload::{Template, container};
 
 pub(super) const INSTANCE_LABEL: (&str, &str) = (CNPG_POD_ROLE, "instance");
 
-pub(super) const ROLE_LABEL: &str = "cnpg.io/instanceRole";
 pub(super) const PRIMARY: &str = "primary";
 pub(super) const REPLICA: &str = "replica";
 
 /// The operator also sets the label that its older versions select.
-const ROLE_LABELS: [&str; 2] = [ROLE_LABEL, "role"];
+const ROLE_LABELS: [&str; 2] = [CNPG_INSTANCE_ROLE, "role"];
 
 pub(crate) fn is_primary(pod: &Pod) -> bool {
     ROLE_LABELS

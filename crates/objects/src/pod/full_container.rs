@@ -3,9 +3,10 @@
 
 use serde::Deserialize;
 
+use super::data_directory::{self, Mount};
 use super::{
     Container, ContainerResources, ContainerRole, Lifecycle, Port, Present, RestartRule,
-    SecurityContext,
+    SecurityContext, role,
 };
 use crate::autoscaler_flags::{CommandLine, EnvVar};
 use crate::service_references::config_maps::EnvSource;
@@ -29,6 +30,11 @@ pub(super) struct FullContainer {
     /// Only a snapshot has it, instead of the image.
     #[serde(default)]
     role: Option<ContainerRole>,
+    /// Only a snapshot has it, instead of the mounts.
+    #[serde(default)]
+    data_volume: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    volume_mounts: Vec<Option<Mount>>,
     #[serde(default, deserialize_with = "or_default")]
     command: Vec<Option<String>>,
     #[serde(default, deserialize_with = "or_default")]
@@ -77,6 +83,17 @@ impl FullContainer {
         let ports = self.ports.iter().map(|port| port.container_port);
         ContainerRole::of_container(&self.name, image, ports)
     }
+
+    fn data_volume(&self) -> Option<&str> {
+        if self.data_volume.is_some() {
+            return self.data_volume.as_deref();
+        }
+
+        let server = role::server(self.image.as_deref()?)?;
+        let mut variables = self.env.iter().flatten().filter_map(EnvVar::literal);
+        let pgdata = variables.find(|(name, _)| *name == "PGDATA");
+        data_directory::volume(server, pgdata.map(|(_, value)| value), &self.volume_mounts)
+    }
 }
 
 impl From<FullContainer> for Container {
@@ -89,6 +106,7 @@ impl From<FullContainer> for Container {
             services: full.services(),
             config_maps: full.config_maps(),
             role: full.role.or_else(|| full.infer_role()),
+            data_volume: full.data_volume().unwrap_or_default().to_owned(),
             name: full.name,
             resources: full.resources,
             ports: full.ports,

@@ -76,15 +76,10 @@ impl ContainerRole {
         image: &str,
         mut ports: impl Iterator<Item = i32>,
     ) -> Option<Self> {
-        let mut path = image.split('@').next()?.rsplit('/');
-        let program = path.next()?.split(':').next()?;
-        // Some images have a generic name, such as `mssql/server` and `ingress-nginx/controller`.
-        let project = path.next().unwrap_or_default();
-        let is_helper = |text| words(text).any(|word| HELPERS.contains(&word));
-
+        let (project, program) = project_and_program(image);
         if is_helper(program) {
             Some(Self::Helper)
-        } else if ends_with_server(words(project).chain(words(program))) {
+        } else if server(image).is_some() {
             Some(Self::DataStore)
         } else if is_helper(project) || is_helper(name) {
             Some(Self::Helper)
@@ -105,20 +100,33 @@ pub(super) fn keeps_data(mut roles: impl Iterator<Item = Option<ContainerRole>>)
     main_role == Some(ContainerRole::DataStore)
 }
 
-/// Returns whether the last word, ignoring editions and versions, is a server. A server's name before another word, as
-/// in `kafka-ui`, indicates a client.
-fn ends_with_server<'a>(words: impl DoubleEndedIterator<Item = &'a str>) -> bool {
+/// Returns the last two parts of an image's name. Some programs have a generic name, such as `mssql/server` and
+/// `ingress-nginx/controller`.
+fn project_and_program(image: &str) -> (&str, &str) {
+    let mut path = image.split('@').next().unwrap_or_default().rsplit('/');
+    let program = path.next().and_then(|name| name.split(':').next());
+    (path.next().unwrap_or_default(), program.unwrap_or_default())
+}
+
+fn is_helper(name: &str) -> bool {
+    words(name).any(|word| HELPERS.contains(&word))
+}
+
+/// Returns the last word of an image's name, ignoring editions and versions, if it is a server. A server's name before
+/// another word, as in `kafka-ui`, indicates a client.
+pub(super) fn server(image: &str) -> Option<&str> {
+    let (project, program) = project_and_program(image);
     let is_version = |word: &str| word.contains(|symbol: char| symbol.is_ascii_digit());
-    for word in words.rev() {
+    for word in words(project).chain(words(program)).rev() {
         let without_version = word.trim_end_matches(|symbol: char| symbol.is_ascii_digit());
         if SERVERS.contains(&without_version) {
-            return true;
+            return Some(without_version);
         }
         if !EDITIONS.contains(&word) && !is_version(word) {
-            return false;
+            return None;
         }
     }
-    false
+    None
 }
 
 fn words(name: &str) -> impl DoubleEndedIterator<Item = &str> {

@@ -279,3 +279,18 @@ fn drained_pod_with_local_volume_blocks_no_other_node() {
         );
     }
 }
+
+#[test]
+fn pods_that_share_a_disk_are_not_separated() {
+    let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    for (access_mode, expected) in [("ReadWriteMany", &["n1"][..]), ("ReadWriteOnce", &[])] {
+        let keep = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+        let scene = two_nodes(&disk, &keep)
+            .pod("scanner-1", "n1", "500m", &disk)
+            .with(json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
+                "spec": {"volumeName": "pv", "accessModes": [access_mode]}, "status": {"phase": "Bound"}}))
+            .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv"},
+                "spec": {"csi": {"driver": "disk.example.com"}}}));
+        assert_eq!(nodes(&scene.plan(&PlanOptions::default())), expected, "{access_mode}");
+    }
+}

@@ -76,6 +76,14 @@ fn single_values(selector: &NodeSelector) -> impl Iterator<Item = &String> {
 }
 
 impl Cluster {
+    /// Returns one of [`Self::idle_volumes`] that requires the node's name or its host name.
+    pub(crate) fn idle_volume_on(&self, node: &Node) -> Option<&String> {
+        let host_name = self.host.and_then(|key| node.label(key));
+        self.idle_volumes
+            .get(self.text(node.name))
+            .or_else(|| self.idle_volumes.get(self.text(host_name?)))
+    }
+
     /// Returns the taints with which an administrator reserved a node.
     pub fn reserving_taints(&self, node: &Node) -> impl Iterator<Item = Taint> {
         node.taints
@@ -86,14 +94,11 @@ impl Cluster {
 }
 
 /// Maps the name of each dedicated node to a message about the service or the data that it exists for.
-pub(super) fn find(
-    cluster: &Cluster,
-    idle_volumes: &HashMap<String, String>,
-) -> HashMap<String, String> {
+pub(super) fn find(cluster: &Cluster) -> HashMap<String, String> {
     // A later reason replaces an earlier one.
     let mut found = services(cluster);
     for (id, node) in cluster.nodes.iter_enumerated() {
-        if let Some(volume) = idle_volume_on(cluster, node, idle_volumes) {
+        if let Some(volume) = cluster.idle_volume_on(node) {
             let message = format!("PersistentVolume {volume} stores its data on the node");
             found.insert(id, message);
         }
@@ -110,18 +115,6 @@ pub(super) fn find(
         .into_iter()
         .map(|(node, message)| (cluster.node_name(node).to_owned(), message))
         .collect()
-}
-
-/// Returns a volume that requires the node's name or its host name.
-fn idle_volume_on<'a>(
-    cluster: &Cluster,
-    node: &Node,
-    idle_volumes: &'a HashMap<String, String>,
-) -> Option<&'a String> {
-    let host_name = cluster.host.and_then(|key| node.label(key));
-    idle_volumes
-        .get(cluster.text(node.name))
-        .or_else(|| idle_volumes.get(cluster.text(host_name?)))
 }
 
 /// Describes the operator that can store data on the pod's node, if there is one.

@@ -48,8 +48,6 @@ struct Draft {
     /// Has no offers, topology, free resources or group limits yet.
     cluster: Cluster,
     saved_rows: SavedRows,
-    /// The result of [`Builder::idle_local_volumes`].
-    idle_volumes: HashMap<String, String>,
 }
 
 impl Builder {
@@ -117,9 +115,7 @@ impl Builder {
 
         if purpose == Purpose::Plan {
             cluster.add_device_pools(&predictor_input.devices);
-            cluster.dedicated = self
-                .dedicated
-                .unwrap_or_else(|| dedicated::find(&cluster, &draft.idle_volumes));
+            cluster.dedicated = self.dedicated.unwrap_or_else(|| dedicated::find(&cluster));
         }
 
         cluster.merge_target_shapes();
@@ -260,12 +256,12 @@ impl Builder {
             free: Vec::new(),
             min_sizes: Vec::new(),
             dedicated: HashMap::new(),
+            idle_volumes,
             real_names: Vec::new(),
         };
         Draft {
             cluster,
             saved_rows,
-            idle_volumes,
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod attachments;
 mod controller;
+mod disks;
 mod locations;
 mod matching;
 mod provisioning;
@@ -46,7 +47,7 @@ impl Builder {
             names: &mut self.names,
             controller,
             locations: Locations::new(selection, nodes),
-            users: first_users(pods),
+            users: disks::users_by_claim(pods),
             unbound_indexes: HashMap::new(),
             provisioners: HashMap::new(),
             capacities_by_class: HashMap::new(),
@@ -82,27 +83,6 @@ impl Builder {
     }
 }
 
-/// Returns the first two pods that use each claim. Scheduled pods come first.
-fn first_users(pods: &IdVec<PodId, Pod>) -> HashMap<ClaimKey, (PodId, Option<PodId>)> {
-    let mut users: HashMap<ClaimKey, (PodId, Option<PodId>)> = HashMap::new();
-    for is_scheduled in [true, false] {
-        for (pod_id, pod) in pods
-            .iter_enumerated()
-            .filter(|(_, pod)| pod.node.is_some() == is_scheduled)
-        {
-            for claim in &pod.claims {
-                let (first, second) = users
-                    .entry((pod.namespace, *claim))
-                    .or_insert((pod_id, None));
-                if *first != pod_id && second.is_none() {
-                    *second = Some(pod_id);
-                }
-            }
-        }
-    }
-    users
-}
-
 /// A resolver for the volumes of pods.
 struct VolumeResolver<'a> {
     storage: &'a Storage,
@@ -111,7 +91,7 @@ struct VolumeResolver<'a> {
     names: &'a mut Names,
     controller: ControllerBindings<'a>,
     locations: Locations<'a>,
-    users: HashMap<ClaimKey, (PodId, Option<PodId>)>,
+    users: HashMap<ClaimKey, disks::Users>,
     /// Indexes into [`Volumes::unbound`].
     unbound_indexes: HashMap<ClaimKey, u32>,
     /// By class and volume size.
@@ -157,8 +137,7 @@ impl VolumeResolver<'_> {
 
     /// Returns two of the pods that use a claim, if there are several.
     fn two_users(&self, claim: ClaimKey) -> Option<[PodId; 2]> {
-        let (first, second) = *self.users.get(&claim)?;
-        Some([first, second?])
+        self.users.get(&claim)?.pods.first_chunk().copied()
     }
 
     /// Adds a claim to a pod's volumes. Returns an error if the claim or its volume is missing, if the claim is being
@@ -197,6 +176,7 @@ impl VolumeResolver<'_> {
             size: matching::requested_size(claim),
         };
         if storage.is_bound(claim) {
+            self.add_disk((namespace, name), claim, pod);
             return self.add_bound_by_name(request, &claim.spec.volume_name, pod);
         }
 

@@ -187,6 +187,23 @@ impl DrainModel {
         self.initial.tolerates_cordon(&self.cluster, pod.id())
     }
 
+    /// Returns each claim of the pod that serves one node at a time, once for each pod that uses it. That includes this pod.
+    pub fn disk_users(&self, pod: PodIndex) -> impl Iterator<Item = (&str, PodIndex)> {
+        let cluster = &self.cluster;
+        let volumes = cluster.pods[pod.id()].volumes.into_iter();
+        let disks = volumes.flat_map(|index| &cluster.volumes.by_pod[index as usize].disks);
+        disks.flat_map(|disk| {
+            let users = disk.users.iter();
+            users.map(|user| (cluster.text(disk.claim), PodIndex::from_id(*user)))
+        })
+    }
+
+    /// Returns the name of a bound PersistentVolume that is local to a node of the input, and that no drained pod uses.
+    pub fn idle_volume(&self, node: NodeIndex) -> Option<&str> {
+        let volume = self.cluster.idle_volume_on(&self.cluster.nodes[node.id()]);
+        volume.map(String::as_str)
+    }
+
     pub fn has_required_affinity(&self, pod: PodIndex) -> bool {
         let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
         !shape.affinity.is_empty()

@@ -67,6 +67,21 @@ pub struct PodVolumes {
     pub is_contested: bool,
     /// The ReadWriteOncePod claims that several pods use, each with two of those pods. Scheduled pods come first.
     pub(crate) exclusive: Vec<(Name, [PodId; 2])>,
+    pub(crate) disks: Vec<Disk>,
+}
+
+impl PodVolumes {
+    /// Returns whether several pods use a volume that serves one node at a time.
+    pub fn has_shared_disk(&self) -> bool {
+        self.disks.iter().any(|disk| disk.users.len() > 1)
+    }
+}
+
+/// A bound claim whose volume serves one node at a time.
+#[derive(Clone, Debug)]
+pub(crate) struct Disk {
+    pub(crate) claim: Name,
+    pub(crate) users: Box<[PodId]>,
 }
 
 /// What a PersistentVolumeClaim requests.

@@ -19,6 +19,7 @@ pub(super) struct Rules {
     /// The search is Karpenter's own, and must give the same result as Karpenter.
     is_karpenter_search: bool,
     assumes_volumes: bool,
+    moves_shared_disks: bool,
 }
 
 impl Rules {
@@ -26,12 +27,14 @@ impl Rules {
         component: Component::KubeScheduler,
         is_karpenter_search: false,
         assumes_volumes: false,
+        moves_shared_disks: true,
     };
 
     /// Returns the rules for a search for nodes to remove.
     pub(super) fn for_search(search: Search) -> Self {
         Self {
             is_karpenter_search: search == Search::Prefixes,
+            moves_shared_disks: search == Search::Prefixes,
             ..Self::KUBE_SCHEDULER
         }
     }
@@ -56,6 +59,12 @@ impl Rules {
     /// Returns whether a replacement node has attachment limits. Karpenter assumes that it has none.
     pub(super) fn limits_new_attachments(self) -> bool {
         !self.is_karpenter_search
+    }
+
+    /// Returns whether a pod is moved although it must share its node with the other users of its disk. Neither
+    /// kube-scheduler nor an autoscaler knows that rule.
+    pub(super) fn moves_shared_disks(self) -> bool {
+        self.moves_shared_disks
     }
 
     /// Returns whether volumes that cannot be resolved are assumed to attach to any node.

@@ -198,6 +198,11 @@ impl<'a> State<'a> {
         {
             return Some(why);
         }
+        if !rules.moves_shared_disks()
+            && let Some(why) = self.shared_disk(pod)
+        {
+            return Some(why);
+        }
         if rules.assumes_volumes() {
             return None;
         }

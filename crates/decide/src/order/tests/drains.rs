@@ -82,6 +82,7 @@ impl Replica {
             rules,
             readiness,
             state,
+            is_primary: false,
         }
     }
 }

@@ -29,7 +29,9 @@ pub(super) fn forecast_harm(
 
 fn required_consent(finding: &Finding) -> AcceptedHarm {
     match finding.reason {
-        FindingReason::NoReplicaLeft | FindingReason::WebhookLosesBackends => AcceptedHarm::Outage,
+        FindingReason::NoReplicaLeft
+        | FindingReason::WebhookLosesBackends
+        | FindingReason::PrimaryEvicted => AcceptedHarm::Outage,
         FindingReason::QuorumLost => AcceptedHarm::LostMajority,
         _ => AcceptedHarm::None,
     }

@@ -194,6 +194,10 @@ impl Emptying {
                 None => describe_harm(cx, &decision.workload, harm),
             },
             order::PodWait::Peer => peers::describe(cx, &self.plan, &decision.workload),
+            order::PodWait::Switchover => format!(
+                "it is evicted after the switchover of {}, once the new primary is ready",
+                decision.workload
+            ),
             order::PodWait::Scheduling => {
                 "it is evicted when the replacements of the handovers have nodes".to_owned()
             }
@@ -237,6 +241,9 @@ fn awaited_images<'a>(cx: &'a Context<'_>, decision: &PodDecision) -> Option<&'a
 fn describe_harm(cx: &Context<'_>, workload: &WorkloadId, harm: EvictionHarm) -> String {
     let state = match harm {
         EvictionHarm::NoReadyPod => "has no ready pod on another node",
+        EvictionHarm::NoPrimary => {
+            "has had no switchover. Check its operator, and that a standby is ready on a schedulable node"
+        }
         EvictionHarm::NoMajority => "needs this pod for a majority of its members",
         EvictionHarm::SecondMember => "has another member that is not available",
     };

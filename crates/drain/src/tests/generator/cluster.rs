@@ -68,6 +68,23 @@ pub(super) fn workloads(rng: &mut SeededRng, nodes: &[Name]) -> Vec<Workload> {
     workloads
 }
 
+/// Returns an operator's database or a shared disk for some seeds. The seed itself decides that, so that the other seeds
+/// keep their scenarios.
+pub(super) fn storage(rng: &mut SeededRng, seed: u64, nodes: &[Name]) -> Option<Workload> {
+    let workers = &workers(nodes);
+    let mut workload = match seed % 12 {
+        1 | 8 => {
+            let instances = rng.choose(&[2, 3]);
+            Workload::postgres("pg", &places(rng, instances, workers))
+        }
+        3 => Workload::sharing_disk("cms", rng.choose(workers)),
+        _ => return None,
+    };
+    workload.startup = rng.choose(&[12, 30]);
+    workload.min_available = rng.choose(&[None, Some(1)]);
+    Some(workload)
+}
+
 /// Returns a node for each replica. They are usually spread, as a scheduler would place them.
 fn places(rng: &mut SeededRng, replicas: usize, workers: &[Name]) -> Vec<Name> {
     if rng.one_in(3) {

@@ -172,7 +172,9 @@ impl<'a> Faults<'a> {
     /// No budget becomes impossible to satisfy.
     fn scaling(&mut self) -> Option<Incident> {
         let workload = self.workload(|workload| {
-            let can_scale = !workload.is_pinned && !workload.has_volume;
+            // Belay does not read the replica count of a Cluster.
+            let can_scale =
+                !workload.is_pinned && !workload.has_volume && workload.kind != Kind::Cluster;
             can_scale && !workload.is_agent() && !workload.is_task()
         })?;
         let replicas = match workload.min_available {

@@ -76,7 +76,9 @@ impl Model {
             .map(|pod| (pod.obstacle, pod.workload.has_volume))
         {
             Some((Some(Obstacle::NoSandbox), true)) => Sandbox::Failed,
-            Some((Some(Obstacle::NoSandbox) | None, _)) | None => Sandbox::Unknown,
+            Some((Some(Obstacle::NoSandbox | Obstacle::NoVolume) | None, _)) | None => {
+                Sandbox::Unknown
+            }
             Some(_) => Sandbox::Created,
         }
     }
@@ -143,7 +145,10 @@ impl Model {
             return true;
         }
         let counts = self.app(pod.workload.name).count(&self.pods, self.now);
-        counts.healthy - usize::from(pod.is_ready) >= counts.min_available.unwrap_or(0)
+        let mut budgets = counts.budgets.iter();
+        budgets
+            .find(|budget| budget.selects(pod))
+            .is_none_or(|budget| budget.healthy - usize::from(pod.is_ready) >= budget.min_available)
     }
 
     fn plan(&mut self, node: &str, query: &DrainQuery) -> Result<Reply, RequestError> {

@@ -6,9 +6,12 @@ use std::rc::Rc;
 use belay_core::taints::UNSCHEDULABLE;
 use serde_json::{Value, json};
 
+use super::operator::{PRIMARY, Promotion, STANDBY};
 use super::{ModelPod, timestamp};
 use crate::tests::scenario::Seconds;
 use crate::tests::workload::{Exposure, Kind, NAMESPACE, Strategy, Workload};
+
+pub(super) const ROLE_LABEL: &str = "cnpg.io/instanceRole";
 
 /// What the statuses of the objects depend on.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -20,9 +23,22 @@ pub(super) struct Counts {
     updated: usize,
     ready: usize,
     available: usize,
-    /// A budget also counts the detached pods.
+    pub(super) budgets: Vec<Budget>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Budget {
+    /// Set if it selects only the pods with one role.
+    role: Option<&'static str>,
+    pub(super) min_available: usize,
+    /// This includes the detached pods.
     pub(super) healthy: usize,
-    pub(super) min_available: Option<usize>,
+}
+
+impl Budget {
+    pub(super) fn selects(&self, pod: &ModelPod) -> bool {
+        self.role.is_none() || self.role == pod.role
+    }
 }
 
 /// A version of the pod template.
@@ -47,6 +63,7 @@ pub(crate) struct App {
     pub(crate) budget_closed_until: Seconds,
     /// A finalizer keeps its deleted pods until this time.
     pub(crate) finalizes_at: Seconds,
+    pub(super) promotion: Option<Promotion>,
     /// The counts that `objects` show.
     pub(super) counts: Option<Counts>,
     /// The JSON of the objects of each kind.
@@ -59,6 +76,7 @@ pub(super) fn api_version(kind: &str) -> &'static str {
     match kind {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => "apps/v1",
         "Job" => "batch/v1",
+        "Cluster" => "postgresql.cnpg.io/v1",
         "PodDisruptionBudget" => "policy/v1",
         "ValidatingWebhookConfiguration" => "admissionregistration.k8s.io/v1",
         _ => "v1",
@@ -133,6 +151,7 @@ impl App {
             budget_closed_until: 0,
             finalizes_at: 0,
             fewest_replicas: replicas,
+            promotion: None,
             counts: None,
             objects: BTreeMap::new(),
             created_at: now,
@@ -170,18 +189,17 @@ impl App {
         let mut counts = Counts {
             replicas: self.replicas,
             revisions: self.revisions.clone(),
-            min_available: self.workload.min_available,
+            budgets: self.budgets(now),
             ..Counts::default()
         };
-        if now < self.budget_closed_until {
-            counts.min_available = Some(self.replicas);
-        }
 
         for pod in pods {
             if !Rc::ptr_eq(&pod.workload, &self.workload) || !pod.is_active() {
                 continue;
             }
-            counts.healthy += usize::from(pod.is_ready);
+            for budget in &mut counts.budgets {
+                budget.healthy += usize::from(pod.is_ready && budget.selects(pod));
+            }
             if !pod.is_detached {
                 counts.owned += 1;
                 counts.updated += usize::from(pod.revision == self.current_revision());
@@ -193,14 +211,37 @@ impl App {
         counts
     }
 
+    fn budgets(&self, now: Seconds) -> Vec<Budget> {
+        let budget = |role, min_available| Budget {
+            role,
+            min_available,
+            healthy: 0,
+        };
+        match (self.workload.kind, self.workload.min_available) {
+            (Kind::Cluster, Some(_)) if self.replicas >= 3 => vec![
+                budget(Some(PRIMARY), 1),
+                budget(Some(STANDBY), self.replicas - 2),
+            ],
+            (Kind::Cluster, Some(_)) => vec![budget(Some(PRIMARY), 1)],
+            _ if now < self.budget_closed_until => vec![budget(None, self.replicas)],
+            (_, Some(pods)) => vec![budget(None, pods)],
+            (_, None) => Vec::new(),
+        }
+    }
+
     pub(super) fn render(&mut self, counts: Counts) {
         self.version += 1;
-        self.render_budget(&counts);
+        let budgets = counts
+            .budgets
+            .iter()
+            .map(|budget| self.budget(budget, &counts).to_string())
+            .collect();
+        self.objects.insert("PodDisruptionBudget", budgets);
         match self.workload.kind {
             Kind::Deployment => self.render_deployment(&counts),
             Kind::StatefulSet => self.render_stateful_set(&counts),
             Kind::DaemonSet => self.store("DaemonSet", &self.controller(&counts)),
-            Kind::StaticPod | Kind::Job | Kind::BarePod => {}
+            Kind::Cluster | Kind::StaticPod | Kind::Job | Kind::BarePod => {}
         }
         self.counts = Some(counts);
     }
@@ -280,22 +321,25 @@ impl App {
         set
     }
 
-    fn render_budget(&mut self, counts: &Counts) {
-        let Some(min_available) = counts.min_available else {
-            self.objects.remove("PodDisruptionBudget");
-            return;
-        };
+    fn budget(&self, budget: &Budget, counts: &Counts) -> Value {
+        let name = self.workload.name;
+        let selector = json!({"matchLabels": {"app": name}});
+        let mut object =
+            self.object(json!({"minAvailable": budget.min_available, "selector": selector}));
+        if let Some(role) = budget.role {
+            object["metadata"]["name"] = json!(format!("{name}-{role}"));
+            object["metadata"]["ownerReferences"] = owners("Cluster", name);
+            object["spec"]["selector"]["matchLabels"][ROLE_LABEL] = json!(role);
+        }
 
-        let selector = json!({"matchLabels": {"app": self.workload.name}});
-        let mut budget = self.object(json!({"minAvailable": min_available, "selector": selector}));
-        budget["status"] = json!({
+        object["status"] = json!({
             "observedGeneration": 1,
-            "expectedPods": counts.owned.max(counts.healthy),
-            "currentHealthy": counts.healthy,
-            "desiredHealthy": min_available,
-            "disruptionsAllowed": counts.healthy.saturating_sub(min_available),
+            "expectedPods": counts.owned.max(budget.healthy),
+            "currentHealthy": budget.healthy,
+            "desiredHealthy": budget.min_available,
+            "disruptionsAllowed": budget.healthy.saturating_sub(budget.min_available),
         });
-        self.store("PodDisruptionBudget", &budget);
+        object
     }
 
     fn render_service(&mut self, exposure: Exposure) {
@@ -310,7 +354,13 @@ impl App {
             None => json!({"app": self.workload.name}),
         };
         spec["ports"] = json!([{"port": 80}]);
-        self.store("Service", &self.object(spec));
+
+        let mut service = self.object(spec);
+        if self.workload.kind == Kind::Cluster {
+            service["metadata"]["name"] = json!(format!("{}-rw", self.workload.name));
+            service["spec"]["selector"][ROLE_LABEL] = json!(PRIMARY);
+        }
+        self.store("Service", &service);
     }
 
     fn render_webhook(&mut self) {

@@ -1,11 +1,13 @@
 //! The kubelets, which report late and out of order.
 
+use std::collections::BTreeMap;
+
 use super::app::App;
 use super::node::Readiness;
 use super::pod::{Obstacle, Stage};
 use super::pulls::Images;
 use super::{Model, ModelNode, ModelPod};
-use crate::tests::scenario::{Defect, Pulls, Seconds};
+use crate::tests::scenario::{Defect, Name, Pulls, Seconds};
 
 const LEASE_INTERVAL: Seconds = 10;
 
@@ -82,6 +84,14 @@ impl Model {
             self.log(format!("kubelet of {name} starts"));
         }
 
+        // The node of each volume that a pod has mounted.
+        let mut mounts: BTreeMap<Name, String> = self
+            .pods
+            .iter()
+            .filter(|pod| pod.workload.has_volume && pod.stage >= Stage::Running)
+            .map(|pod| (pod.workload.name, pod.node.clone()))
+            .collect();
+
         let mut stopped = Vec::new();
         for pod in &mut self.pods {
             let Some(node) = self.nodes.iter().find(|node| pod.is_on(&node.name)) else {
@@ -102,7 +112,9 @@ impl Model {
             }
 
             if pod.stage == Stage::Scheduled {
-                pod.set_obstacle(prepare_pod(pod, node, &mut self.images, now));
+                let obstacle = mount_volume(pod, &mut mounts)
+                    .or_else(|| prepare_pod(pod, node, &mut self.images, now));
+                pod.set_obstacle(obstacle);
                 if pod.obstacle.is_some() {
                     continue;
                 }
@@ -143,6 +155,14 @@ fn report_node(node: &mut ModelNode, now: Seconds) {
         Readiness::True
     };
     node.set_readiness(readiness, now);
+}
+
+fn mount_volume(pod: &ModelPod, mounts: &mut BTreeMap<Name, String>) -> Option<Obstacle> {
+    if !pod.workload.has_volume {
+        return None;
+    }
+    let node = mounts.entry(pod.workload.name).or_insert(pod.node.clone());
+    (*node != pod.node).then_some(Obstacle::NoVolume)
 }
 
 /// Creates the pod's sandbox, and pulls its image. Returns what keeps its containers from starting.

@@ -31,6 +31,8 @@ pub(crate) enum Obstacle {
     /// The status is the same as without a sandbox.
     Pulling,
     NoImage,
+    /// Another node has the volume.
+    NoVolume,
     Crash,
 }
 
@@ -43,6 +45,9 @@ pub(crate) struct ModelPod {
     /// A position in [`super::App::revisions`].
     pub(crate) revision: usize,
     pub(crate) is_detached: bool,
+    /// The value of CloudNativePG's role label.
+    pub(crate) role: Option<&'static str>,
+    pub(crate) role_changed_at: Seconds,
     pub(crate) obstacle: Option<Obstacle>,
     /// The container has crashed, or is about to.
     pub(crate) is_crashing: bool,
@@ -105,6 +110,8 @@ impl ModelPod {
             node: String::new(),
             revision,
             is_detached: false,
+            role: None,
+            role_changed_at: now,
             obstacle: None,
             is_crashing: false,
             created_at: now,
@@ -179,6 +186,14 @@ impl ModelPod {
         }
     }
 
+    pub(super) fn set_role(&mut self, role: &'static str, now: Seconds) {
+        self.role = Some(role);
+        self.role_changed_at = now;
+        let labels = self.metadata.labels.get_or_insert_default();
+        labels.insert(app::ROLE_LABEL.to_owned(), role.to_owned());
+        self.rendered = None;
+    }
+
     pub(super) fn bind(&mut self, node: &str, now: Seconds) {
         node.clone_into(&mut self.node);
         self.scheduled_at = now;
@@ -229,6 +244,7 @@ impl ModelPod {
             _ if self.is_ready => "ready",
             _ if self.obstacle == Some(Obstacle::Crash) => "crashing",
             _ if self.obstacle == Some(Obstacle::NoSandbox) => "without a sandbox",
+            _ if self.obstacle == Some(Obstacle::NoVolume) => "without its volume",
             Stage::Created | Stage::Scheduled => "pending",
             Stage::Unschedulable => "unschedulable",
             Stage::Running => "not ready",
@@ -240,7 +256,12 @@ impl ModelPod {
         } else {
             &self.node
         };
-        format!("pod {} is {state} on {node}", self.name)
+        let role = self.role.map(|role| format!(" as {role}"));
+        format!(
+            "pod {} is {state} on {node}{}",
+            self.name,
+            role.unwrap_or_default()
+        )
     }
 
     pub(super) fn render(&mut self) {

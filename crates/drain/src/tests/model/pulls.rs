@@ -194,7 +194,11 @@ impl Model {
         }
 
         let pod: Manifest = parse(&pod.rendered.as_ref().unwrap().json);
-        let owner = Some(parse(&self.app(workload).objects[kind][0]));
+        let owner = self
+            .app(workload)
+            .objects
+            .get(kind)
+            .map(|objects| parse(&objects[0]));
         Ok(Reply::Original(Box::new(Original {
             replacement: pod.spec.clone(),
             pod,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 use super::app::App;
+use super::operator::{PRIMARY, STANDBY};
 use super::{Model, ModelPod};
 use crate::tests::workload::{Kind, Strategy, Workload};
 
@@ -27,11 +28,19 @@ impl Model {
                 pod.bind(name, now);
                 pod.start(now, boot);
                 pod.set_ready(true, now);
+                if workload.kind == Kind::Cluster {
+                    pod.set_role(if ordinal == 0 { PRIMARY } else { STANDBY }, now);
+                }
             }
         }
     }
 
-    fn add_pod(&mut self, workload: &Rc<Workload>, revision: usize, suffix: &str) -> &mut ModelPod {
+    pub(super) fn add_pod(
+        &mut self,
+        workload: &Rc<Workload>,
+        revision: usize,
+        suffix: &str,
+    ) -> &mut ModelPod {
         self.created_pods += 1;
         let name = format!("{}-{suffix}", workload.name);
         let uid = format!("uid-{}", self.created_pods);
@@ -58,6 +67,7 @@ impl Model {
                 }
                 Kind::Job => self.sync_replicas(workload, 0),
                 Kind::StatefulSet => self.sync_members(workload),
+                Kind::Cluster => self.run_operator(workload),
                 Kind::DaemonSet | Kind::StaticPod => self.sync_agents(workload),
                 Kind::BarePod => {}
             }

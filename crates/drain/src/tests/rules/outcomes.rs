@@ -51,7 +51,10 @@ fn required_pods(app: &App) -> usize {
 }
 
 fn is_service(app: &App) -> bool {
-    matches!(app.workload.kind, Kind::Deployment | Kind::StatefulSet)
+    matches!(
+        app.workload.kind,
+        Kind::Deployment | Kind::StatefulSet | Kind::Cluster
+    )
 }
 
 /// A container that crashes is ready for a moment. Only repeated restarts show that this is no recovery.

@@ -40,6 +40,7 @@ impl Run<'_> {
                 rules: departure.rules,
                 readiness: self.readiness(pod),
                 state,
+                is_primary: self.is_primary(pod),
             };
             pods.push((pod, input));
         }
@@ -113,7 +114,7 @@ impl Run<'_> {
     /// Describes a workload as if the user had accepted every harm, so that the harm happens and becomes a finding.
     fn workload_state(&self, index: usize, node: NodeIndex, is_stalled: bool) -> order::Workload {
         let inventory = self.inventory;
-        let members = if inventory.workloads[index].is_stateful_set() {
+        let members = if inventory.workloads[index].has_members() {
             inventory.desired_pods(index)
         } else {
             0
@@ -132,6 +133,7 @@ impl Run<'_> {
             consent: AcceptedHarm::Outage,
             recovery: self.recovery(index, node, is_stalled),
             peers,
+            primary: self.primary(index),
         }
     }
 

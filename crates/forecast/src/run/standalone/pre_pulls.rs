@@ -68,8 +68,8 @@ impl Run<'_> {
             return false;
         }
 
-        // The members of a StatefulSet leave one at a time.
-        let leaves_alone = inventory.workload_of(pod).is_stateful_set();
+        // Members leave one at a time.
+        let leaves_alone = inventory.workload_of(pod).has_members();
         // The command does not rely on a pod that is still starting, because that can lack the same image.
         let is_next_node = self.nodes.len() == 1;
         let has_survivor = self.siblings(pod).iter().any(|other| {

@@ -13,9 +13,8 @@ impl Run<'_> {
         let inventory = self.inventory;
         let needs_ready_pod =
             inventory.downtime_reason(pod).is_some() && self.budgets_allow_last_pod(pod);
-        let allowed_by_budget = inventory
-            .budgets
-            .of(pod)
+        let allowed_by_budget = self
+            .budgets_of(pod)
             .iter()
             .map(|budget| inventory.allowed_evictions(*budget))
             .min()
@@ -116,7 +115,7 @@ impl Run<'_> {
     fn handover_obstacle(&self, pod: PodIndex) -> Option<String> {
         if let Some(busy) = self.busy_hold(pod) {
             Some(format!("busy rule {} holds the pod", busy.rule))
-        } else if self.inventory.budgets.of(pod).len() > 1 {
+        } else if self.budgets_of(pod).len() > 1 {
             Some("several PodDisruptionBudgets select the pod".to_owned())
         } else if self.stays_denied(pod, 1) {
             Some(
@@ -170,9 +169,9 @@ impl Run<'_> {
     /// Returns whether the budgets deny the eviction even if the pod, the starting pods and `added` more are ready.
     fn stays_denied(&self, pod: PodIndex, added: u32) -> bool {
         let inventory = self.inventory;
-        match *inventory.budgets.of(pod) {
+        match *self.budgets_of(pod) {
             [] => false,
-            [_] if inventory.operator_of(pod).is_some() => false,
+            [_] if self.gate(pod).is_some() => false,
             [budget] => {
                 let itself = u32::from(!self.will_serve(pod));
                 !inventory.allows(budget, self.settled(budget) + added + itself, true)
@@ -193,13 +192,12 @@ impl Run<'_> {
             let other_pods = self.settled(*budget).saturating_sub(own_pods);
             inventory.allows(*budget, other_pods + 1, true)
         };
-        inventory.budgets.of(pod).iter().all(allows_last)
+        self.budgets_of(pod).iter().all(allows_last)
     }
 
     /// Returns the number of a budget's healthy pods after the current startups and handovers.
     fn settled(&self, budget: BudgetIndex) -> u32 {
-        self.inventory
-            .budget_pods(budget)
+        self.budget_pods(budget)
             .filter(|pod| self.will_serve(*pod))
             .count() as u32
     }

@@ -194,7 +194,7 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
                 }
             }
             Group::Budget(budget) => {
-                let pods: Vec<PodIndex> = inventory.budget_pods(budget).collect();
+                let pods: Vec<PodIndex> = self.run.budget_pods(budget).collect();
                 let desired = inventory.budget_size(budget);
                 Replicas {
                     redundancy: Redundancy::Replicas,
@@ -220,9 +220,11 @@ impl Upgrade for UpgradeView<'_, '_> {
 
     fn stage(&self, node: usize) -> nodes::Stage {
         let node = self.queue[node];
+        let pods = self.run.state.pods_on(node).into_iter();
+        let originals: Vec<PodIndex> = pods.map(|pod| self.run.health.labelled_like(pod)).collect();
         self.run
             .inventory
-            .stage(&self.run.node_name(node), &self.run.state.pods_on(node))
+            .stage(&self.run.node_name(node), &originals)
     }
 
     fn is_control_plane_in_progress(&self) -> bool {
@@ -267,7 +269,7 @@ impl Upgrade for UpgradeView<'_, '_> {
             if !inventory.runs_to_completion(pod) {
                 groups.push(Group::Workload(inventory.pod(pod).workload));
             }
-            groups.extend(inventory.budgets.of(pod).iter().copied().map(Group::Budget));
+            groups.extend(self.run.budgets_of(pod).iter().copied().map(Group::Budget));
         }
 
         groups.sort_unstable();

@@ -40,8 +40,9 @@ pub(super) fn is_supported(cluster: &Cluster, pod: &Pod, resources: &[Resource])
             .requests
             .iter()
             .all(|(resource, _)| resources.contains(resource)),
-        Filter::VolumeAffinity => volumes_of(cluster, pod)
-            .is_none_or(|volumes| volumes.problem.is_none() && !volumes.is_contested),
+        Filter::VolumeAffinity => volumes_of(cluster, pod).is_none_or(|volumes| {
+            volumes.problem.is_none() && !volumes.is_contested && !volumes.has_shared_disk()
+        }),
         Filter::Devices => pod.devices.is_none() && pod.reserved_claims.is_empty(),
         // The topology groups depend on the level, and `groups::are_supported` checks them.
         Filter::Unschedulable

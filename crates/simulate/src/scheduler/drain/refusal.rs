@@ -18,6 +18,8 @@ const DEVICE_KINDS: [Kind; 3] = [Kind::ResourceSlice, Kind::DeviceClass, Kind::R
 /// What keeps a replacement pod off the nodes that are neither cordoned nor lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
+    /// A claim or a volume of the pod is missing or unusable, so no node helps.
+    Claim,
     /// No node matches the pod's node selector, node affinity and tolerations.
     NodeConstraints,
     /// No matching node can access the pod's volumes.
@@ -122,6 +124,11 @@ impl Placer<'_> {
 
     /// Classifies why no uncordoned node accepts a pod.
     pub(crate) fn obstacle(&mut self, pod: PodId) -> Obstacle {
+        let blocker = self.scheduler.blocker(pod);
+        if blocker.is_some_and(|blocker| blocker.reason == Reason::VolumeNotFound) {
+            return Obstacle::Claim;
+        }
+
         let levels = self.scheduler.state.levels();
         let required = levels.required(pod);
         let is_empty = |nodes: &NodeSet| nodes.iter().next().is_none();

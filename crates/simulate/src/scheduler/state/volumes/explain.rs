@@ -26,6 +26,37 @@ impl State<'_> {
         })
     }
 
+    /// Describes a disk that a pod shares with another running pod, unless a required affinity can keep them together or
+    /// their node is already being removed.
+    pub(in crate::scheduler) fn shared_disk(&self, pod: PodId) -> Option<ReasonDetail> {
+        let cluster = self.cluster;
+        let is_independent = |user: PodId| {
+            let info = &cluster.pods[user];
+            let remains = info
+                .node
+                .is_some_and(|node| !cluster.nodes[node].is_deleting);
+            remains && !info.is_terminating && cluster.shape(info).affinity.is_empty()
+        };
+
+        for disk in &self.volumes_of(pod)?.disks {
+            let mut others = disk.users.iter().copied().filter(|other| *other != pod);
+            if is_independent(pod)
+                && let Some(other) = others.find(|other| is_independent(*other))
+            {
+                let message = format!(
+                    "PersistentVolumeClaim {} attaches to one node, and nothing keeps the pod together with {}, which also uses it",
+                    cluster.text(disk.claim),
+                    cluster.real_pod_name(other)
+                );
+                return Some(ReasonDetail {
+                    reason: Reason::VolumeAffinity,
+                    message,
+                });
+            }
+        }
+        None
+    }
+
     /// Describes a ReadWriteOncePod claim that another pod uses (`volumerestrictions/volume_restrictions.go`). A
     /// pending pod also blocks a scheduled pod, because it takes the claim when the scheduled pod is evicted.
     fn exclusive_conflict(&self, pod: PodId, volumes: &PodVolumes) -> Option<String> {
