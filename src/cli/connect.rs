@@ -124,11 +124,11 @@ impl ConnectArgs {
         if let Some(path) = &self.kubeconfig {
             flags.push(format!(
                 " --kubeconfig={}",
-                shell_word(&path.to_string_lossy())
+                belay_core::shell::word(&path.to_string_lossy())
             ));
         }
         if let Some(context) = &self.context {
-            flags.push(format!(" --context={}", shell_word(context)));
+            flags.push(format!(" --context={}", belay_core::shell::word(context)));
         }
         flags.concat()
     }
@@ -171,18 +171,6 @@ impl ConnectArgs {
 
         Ok(loaded)
     }
-}
-
-/// Quotes text for a POSIX shell, if needed. Control characters become `?`, so that a printed command stays on one
-/// line.
-fn shell_word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-
-    let escaped = text.replace(char::is_control, "?").replace('\'', r"'\''");
-    format!("'{escaped}'")
 }
 
 /// Parses a duration with a unit, or `0`.

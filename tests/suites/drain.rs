@@ -16,6 +16,7 @@ mod installed;
 mod oldest_kubernetes;
 mod operator;
 mod order;
+mod overrides;
 mod parallel;
 mod pre_pulls;
 mod readme;

@@ -22,6 +22,7 @@ pub mod pod_disruption_budget;
 pub mod pre_stop;
 pub mod quorum;
 pub mod scale_down;
+pub mod shell;
 pub mod taints;
 pub mod wording;
 pub mod workload;

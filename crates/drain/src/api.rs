@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core;
-use kube::api::{ListParams, Patch};
+use kube::api::{DeleteParams, ListParams, Patch, Preconditions};
 use kube::core::ListMeta;
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
@@ -32,6 +32,13 @@ const LIST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Longer than the 30 seconds for which the API server can wait for an admission webhook.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// How the API server's messages start if budgets deny an eviction (`pkg/registry/core/pod/storage/eviction.go`). The
+/// message of a webhook always starts with `admission webhook`.
+const BUDGET_DENIALS: [&str; 2] = [
+    "Cannot evict pod as it would violate the pod's disruption budget",
+    "This pod has more than one PodDisruptionBudget",
+];
 
 /// The reasons of the Events with which the Job controller reports a failed Job (`k8s.io/api/batch/v1/types.go`).
 const JOB_FAILURES: [&str; 5] = [
@@ -204,7 +211,11 @@ pub(crate) async fn evict(
 ) -> Result<(), RequestError> {
     let request = async {
         match request_eviction(client, pod, grace_period_seconds.map(i64::from)).await {
-            Err(kube::Error::Api(status)) if status.code == 429 => Ok(Some(status.message.clone())),
+            Err(kube::Error::Api(status))
+                if status.code == 429 || is_budget_denial(&status.message) =>
+            {
+                Ok(Some(status.message.clone()))
+            }
             result => result.map(|()| None),
         }
     };
@@ -213,11 +224,42 @@ pub(crate) async fn evict(
         return Ok(());
     };
 
-    // A budget and an overloaded API server also respond with 429, but without naming a webhook.
-    let kind = if message.contains("webhook") {
+    // An overloaded API server also responds with 429, but without naming a webhook.
+    let kind = if is_budget_denial(&message) {
+        ErrorKind::Budget
+    } else if message.contains("webhook") {
         ErrorKind::Held
     } else {
         ErrorKind::Denied
     };
     Err(RequestError { kind, message })
+}
+
+fn is_budget_denial(message: &str) -> bool {
+    BUDGET_DENIALS
+        .iter()
+        .any(|start| message.starts_with(start))
+}
+
+pub(crate) async fn delete(
+    client: &Client,
+    pod: &ObjectRef,
+    grace_period_seconds: Option<u32>,
+) -> Result<(), RequestError> {
+    let params = DeleteParams {
+        grace_period_seconds,
+        preconditions: Some(Preconditions {
+            uid: Some(pod.uid.to_string()),
+            resource_version: None,
+        }),
+        ..DeleteParams::default()
+    };
+    let pods = Api::<core::v1::Pod>::namespaced(client.clone(), &pod.namespace);
+    with_custom_timeout(
+        EVICTION_TIMEOUT,
+        describe_pod(pod),
+        pods.delete(&pod.name, &params),
+    )
+    .await?;
+    Ok(())
 }

@@ -5,6 +5,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use belay_core::shell;
 use belay_core::wording::list_at_most;
 use belay_forecast::{
     Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, cron_job_of, identity,
@@ -24,6 +25,8 @@ pub struct AcceptFlags {
     pub unmanaged_pods: bool,
     /// `NAMESPACE/NAME` or `KIND/NAMESPACE/NAME`. A subject without a namespace is `KIND/NAME`.
     pub workloads: Vec<String>,
+    /// The values of `--override-budget`, which accepts the restarts of those workloads.
+    pub overridden: Vec<String>,
 }
 
 /// Returns whether a value of `--accept` specifies the workload. A CronJob, or one of its Jobs, stands for all
@@ -54,7 +57,7 @@ fn is_scheduled(text: &str) -> bool {
     text.starts_with("CronJob/") || job.is_some_and(|job| cron_job_of(&job).is_some())
 }
 
-/// Returns the value of `--accept` for a workload.
+/// Returns the value of `--accept` for a workload. It is not quoted for a shell.
 pub(crate) fn argument(workload: &WorkloadId) -> &str {
     if workload.namespace().is_some() {
         workload.path()
@@ -63,11 +66,14 @@ pub(crate) fn argument(workload: &WorkloadId) -> &str {
     }
 }
 
-/// Returns the flags that accept these workloads.
+/// Returns the flag that accepts a workload, for a shell.
+pub(crate) fn accept_flag(workload: &WorkloadId) -> String {
+    format!("--accept {}", shell::word(argument(workload)))
+}
+
+/// Returns the flags that accept these workloads, for a shell.
 pub(crate) fn accept_flags<'a>(workloads: impl Iterator<Item = &'a WorkloadId>) -> String {
-    let flags: BTreeSet<String> = workloads
-        .map(|workload| format!("--accept {}", argument(workload)))
-        .collect();
+    let flags: BTreeSet<String> = workloads.map(accept_flag).collect();
     Vec::from_iter(flags).join(" ")
 }
 
@@ -83,8 +89,8 @@ pub(crate) fn describe_job(job: &WorkloadId) -> String {
 pub(crate) fn interrupting_flag(job: &WorkloadId) -> String {
     match cron_job_of(job) {
         _ if job.kind() == "Pod" => "--force".to_owned(),
-        Some(cron_job) => format!("--accept {cron_job}"),
-        None => format!("--accept {}", argument(job)),
+        Some(cron_job) => format!("--accept {}", shell::word(&cron_job)),
+        None => accept_flag(job),
     }
 }
 
@@ -107,6 +113,11 @@ impl AcceptFlags {
         self.workloads.iter().any(|text| specifies(text, workload))
     }
 
+    /// Returns whether `--override-budget` specifies the workload.
+    pub(crate) fn overrides(&self, workload: &WorkloadId) -> bool {
+        self.overridden.iter().any(|text| workload.is_named(text))
+    }
+
     /// Returns whether `--fail-on` accepts all downtime.
     pub(crate) fn covers_all_downtime(&self) -> bool {
         self.fail_on < Severity::Downtime
@@ -118,6 +129,7 @@ impl AcceptFlags {
         let is_tolerated = finding.accepted
             || finding.severity > self.fail_on
             || (self.restarts && is_restart(finding))
+            || (self.overrides(&finding.workload) && finding.impact.course == Course::Restart)
             || (self.unmanaged_pods && finding.reason == FindingReason::UnmanagedPod);
 
         self.covers(&finding.workload) || (is_tolerated && finding.severity != Severity::Blocked)
@@ -160,16 +172,16 @@ impl AcceptFlags {
 }
 
 /// Returns the flag that accepts all findings like this one, if there is such a flag.
-fn general_flag(finding: &Finding) -> Option<&'static str> {
+fn general_flag(finding: &Finding) -> Option<&'static [&'static str]> {
     match finding.reason {
-        FindingReason::UnmanagedPod => Some("--force"),
-        FindingReason::PodNeverTerminates => Some("--skip-wait-for-delete-timeout 60"),
-        _ if is_restart(finding) => Some("--accept restarts"),
+        FindingReason::UnmanagedPod => Some(&["--force"]),
+        FindingReason::PodNeverTerminates => Some(&["--skip-wait-for-delete-timeout", "60"]),
+        _ if is_restart(finding) => Some(&["--accept", "restarts"]),
         _ => None,
     }
 }
 
-/// Returns the flags that resolve the findings: a finding's [general flag](general_flag) if it has one, and otherwise
+/// Returns the unquoted arguments that resolve the findings: a finding's [general flag](general_flag) if it has one, and otherwise
 /// `--accept` with its workload. A general flag is omitted if such an `--accept` already covers the finding, except for
 /// a pod that never terminates.
 pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
@@ -180,7 +192,7 @@ pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
         .collect();
     let named_flags = named
         .iter()
-        .map(|workload| format!("--accept {}", argument(workload)));
+        .map(|workload| vec!["--accept", argument(workload)]);
 
     // Accepting a pod that never terminates would only wait for the timeout.
     let needs_general_flag = |finding: &Finding| {
@@ -190,15 +202,15 @@ pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
         .iter()
         .filter(|finding| needs_general_flag(finding))
         .filter_map(|finding| general_flag(finding))
-        .map(str::to_owned);
+        .map(<[&str]>::to_vec);
 
-    let mut flags: Vec<String> = Vec::new();
+    let mut flags: Vec<Vec<&str>> = Vec::new();
     for flag in general_flags.chain(named_flags) {
         if !flags.contains(&flag) {
             flags.push(flag);
         }
     }
-    flags
+    flags.into_iter().flatten().map(str::to_owned).collect()
 }
 
 /// Lists the first few findings by their reasons and workloads.

@@ -53,6 +53,11 @@ impl Event {
         }
     }
 
+    /// Returns whether the event reports that a pod is gone. With a message, `Deleted` reports the run's own request.
+    pub(crate) fn is_pod_gone(&self) -> bool {
+        self.kind == EventKind::Deleted && self.message.is_none()
+    }
+
     pub(crate) fn with(self, message: impl Into<String>) -> Self {
         Self {
             message: Some(message.into()),

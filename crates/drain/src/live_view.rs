@@ -53,7 +53,7 @@ impl LiveView {
     /// Updates the counts. Returns whether the event also gets a permanent line.
     pub(crate) fn observe(&mut self, event: &Event, elapsed: Duration) -> bool {
         match (event.kind, &event.node) {
-            (EventKind::Deleted, Some(node)) => {
+            (_, Some(node)) if event.is_pod_gone() => {
                 self.active.entry(node.clone()).or_default().removed += 1;
             }
             (EventKind::Cordoned, Some(node)) => {
@@ -73,7 +73,7 @@ impl LiveView {
             _ => {}
         }
 
-        !matches!(event.kind, EventKind::Evicted | EventKind::Deleted)
+        event.kind != EventKind::Evicted && !event.is_pod_gone()
     }
 
     pub(crate) fn set_waits(

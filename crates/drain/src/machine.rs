@@ -21,6 +21,7 @@ mod node_return;
 mod node_run;
 mod nodes;
 mod outages;
+mod overrides;
 mod pause;
 mod peers;
 mod pre_pulls;

@@ -88,6 +88,10 @@ impl Performer<'_> {
                 api::evict(client, &pod, self.options.query.grace_period_seconds).await?;
                 Reply::Written
             }
+            Request::Delete(pod) => {
+                api::delete(client, &pod, self.options.query.grace_period_seconds).await?;
+                Reply::Written
+            }
             Request::PrePull { name, request } => {
                 Box::pin(api::pre_pulls::perform(client, &name, request)).await?
             }

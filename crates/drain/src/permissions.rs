@@ -1,5 +1,7 @@
 //! Checks the user's permissions before the first write. The forecast has already listed most kinds.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
@@ -38,21 +40,32 @@ const REQUIRED: [Permission; 10] = [
 
 const GET_LEASES: Permission = Permission::new("get", "coordination.k8s.io", "leases");
 
+const DELETE_PODS: Permission = Permission::new("delete", "", "pods");
+
 const ALL_NAMESPACES: &str = "";
 
-/// Fails if the user lacks a permission that the run needs.
-pub(crate) async fn check(client: &Client, reads_leases: bool) -> anyhow::Result<()> {
+/// Fails if the user lacks a permission that the run needs. It deletes pods in the namespaces `deletes_in`.
+pub(crate) async fn check(
+    client: &Client,
+    reads_leases: bool,
+    deletes_in: BTreeSet<&str>,
+) -> anyhow::Result<()> {
     let mut needed = Vec::from(REQUIRED.map(|permission| (permission, ALL_NAMESPACES)));
     if reads_leases {
         needed.push((GET_LEASES, LEASE_NAMESPACE));
     }
+    needed.extend(
+        deletes_in
+            .into_iter()
+            .map(|namespace| (DELETE_PODS, namespace)),
+    );
 
     let missing = missing(client, &needed)
         .await
         .context("cannot check your permissions")?;
     ensure!(
         missing.is_empty(),
-        "you lack permission to {}, so nothing was changed; ask for the ClusterRole in docs/examples/drain-role.yaml",
+        "you lack permission to {}, so nothing was changed; ask for the ClusterRoles in docs/examples/drain-role.yaml",
         missing.join(", ")
     );
     Ok(())

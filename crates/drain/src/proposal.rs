@@ -1,6 +1,7 @@
 //! What a run will do, as the user sees it before the first write.
 
 mod output;
+mod overrides;
 mod preflight;
 
 use std::cmp::Reverse;
@@ -53,6 +54,8 @@ pub struct Proposal {
     pub(crate) finished: Vec<String>,
     /// The nodes that `--skip-blocked` leaves as they are, each with the cause and its remedy.
     pub(crate) blocked: BTreeMap<String, String>,
+    /// What `--override-budget` would do for the workloads that block the run, in sentences.
+    override_hints: Vec<String>,
     /// All nodes before the run, by name.
     pub(crate) nodes: BTreeMap<String, Node>,
     /// When the newest Node was created.
@@ -107,7 +110,7 @@ async fn plan_selection(
 impl Proposal {
     /// Proposes a run for a cluster with these nodes. `forecast` reads the cluster, and plans the drains of a query.
     pub(crate) async fn build(
-        options: Options,
+        mut options: Options,
         all_nodes: &[Node],
         cron_jobs: &[WorkloadId],
         now: Timestamp,
@@ -129,6 +132,7 @@ impl Proposal {
 
         let plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
         ensure!(!plan.nodes.is_empty(), "no node is selected");
+        options.query.closed_at_start = Some(plan.forecast.handovers.overrides.closed.clone());
 
         let finished = match (&earlier, resumable_exec) {
             (Some(earlier), _) => plan
@@ -162,6 +166,7 @@ impl Proposal {
             ),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: BTreeMap::new(),
+            override_hints: Vec::new(),
             options,
             plan,
             claims,
@@ -171,6 +176,8 @@ impl Proposal {
 
         Box::pin(proposal.omit_nodes(forecast)).await?;
         proposal.check_names(cron_jobs)?;
+        proposal.warn_about_open_budgets();
+        Box::pin(proposal.find_override_hints(forecast)).await?;
 
         let finished_by_others =
             progress::finished_by_other_commands(&nodes, &proposal.options.digest(), now);
@@ -364,6 +371,21 @@ impl Proposal {
         ensure!(
             unknown.is_empty(),
             "--skip-handover {unknown} matches no Deployment; pass its NAMESPACE/NAME"
+        );
+
+        let is_unknown = |text: &&String| {
+            !plan
+                .workloads
+                .iter()
+                .any(|workload| workload.is_named(text))
+        };
+        let unknown = list_at_most(
+            self.options.consent.overridden.iter().filter(is_unknown),
+            10,
+        );
+        ensure!(
+            unknown.is_empty(),
+            "--override-budget {unknown} matches no workload that has pods; pass the NAMESPACE/NAME of the workload, and not that of its budget"
         );
 
         let with_findings = plan

@@ -140,6 +140,8 @@ pub(crate) enum Request {
     /// Returns a detached pod to its ReplicaSet.
     Return(ObjectRef),
     Evict(ObjectRef),
+    /// Deletes a pod gracefully, with its UID as the precondition.
+    Delete(ObjectRef),
     /// A request for the pre-pull pod or the test pod with this `NAMESPACE/NAME`.
     PrePull {
         name: String,
@@ -260,7 +262,9 @@ pub(crate) enum ErrorKind {
     Gone,
     /// The API server failed or did not respond. A write can have taken effect.
     Unavailable,
-    /// An eviction got the status 429, usually from a PodDisruptionBudget.
+    /// The API server has denied an eviction because of the pod's PodDisruptionBudgets.
+    Budget,
+    /// An eviction got the status 429 for another reason, such as overload.
     Denied,
     /// An admission webhook holds the eviction.
     Held,

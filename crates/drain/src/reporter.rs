@@ -99,7 +99,7 @@ impl Reporter {
                 self.write_line(&format!("{event}: {progress}"));
             }
             _ if is_permanent => self.write_line(&event.to_string()),
-            Format::Lines if event.kind != EventKind::Deleted => {
+            Format::Lines if !event.is_pod_gone() => {
                 self.write_line(&event.to_string());
             }
             Format::Lines | Format::Live => {}

@@ -32,6 +32,15 @@ pub(crate) struct Summary {
     pub(crate) workloads: Vec<Downtime>,
     pub(crate) services: Vec<ServiceDowntime>,
     pub(crate) jobs: Vec<InterruptedJob>,
+    pub(crate) overridden_budgets: BTreeSet<OverriddenBudget>,
+}
+
+/// A PodDisruptionBudget despite which the run has deleted a pod.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct OverriddenBudget {
+    /// `NAMESPACE/NAME`.
+    pub(crate) budget: String,
+    pub(crate) workload: WorkloadId,
 }
 
 /// The time without a ready pod behind a Service that selects one role of a workload.
@@ -206,6 +215,12 @@ impl Summary {
             page.paragraph(
                 0,
                 &format!("{workloads} moved, and always had a ready pod."),
+            );
+        }
+        for OverriddenBudget { budget, workload } in &self.overridden_budgets {
+            page.paragraph(
+                0,
+                &format!("Belay overrode PodDisruptionBudget {budget} for {workload}."),
             );
         }
     }

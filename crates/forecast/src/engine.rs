@@ -53,6 +53,7 @@ pub fn forecast(
 
     simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
     let mut forecast = simulation.run(&inventory)?;
+    forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);
     // A run in progress needs only its next node, and neither fixes nor warnings about the input.
     if progress.is_some() {

@@ -45,6 +45,8 @@ pub struct Facts {
     pub kubectl_flags: String,
     /// The workloads that refer to each Service, as indexes into [`Self::workloads`].
     pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
+    /// Set during a run of `belay drain`: the [`crate::BudgetOverrides::closed`] budgets of its first forecast.
+    pub closed_at_start: Option<BTreeSet<String>>,
     /// Set only if the client is `belay drain`.
     pub role_services: Vec<RoleService>,
     /// The input has a ConfigMap that a pod uses, so [`Self::service_clients`] includes its addresses.
@@ -133,6 +135,8 @@ pub struct Workload {
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
     pub standalone: Option<Result<HandoverFacts, String>>,
+    /// `belay drain --override-budget` specifies the workload.
+    pub overrides_budgets: bool,
     pub manager: Option<Manager>,
     /// The names of the Services that select the workload's pods.
     pub services: Vec<String>,

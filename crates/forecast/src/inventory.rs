@@ -1,6 +1,7 @@
 //! Joins the facts to the scheduling model. Nothing in this module changes during a simulation.
 
 mod limits;
+mod overrides;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
@@ -55,6 +56,8 @@ pub(crate) struct Inventory<'a> {
     pub(crate) kubectl: String,
     /// Set if manifests were applied.
     pub(crate) setbacks: Option<Vec<Setback>>,
+    /// See [`Facts::closed_at_start`].
+    closed_at_start: Option<BTreeSet<String>>,
     /// Built on first use, because the inventory of a trial never needs it.
     workload_indexes: OnceCell<HashMap<WorkloadId, usize>>,
     /// Indexed by [`PodIndex`]. A pod without facts has a default entry.
@@ -128,6 +131,7 @@ impl<'a> Inventory<'a> {
             load_balancers: facts.load_balancers,
             karpenter_minor: facts.karpenter_minor,
             setbacks: facts.setbacks,
+            closed_at_start: facts.closed_at_start,
             kubectl: format!("kubectl{}", facts.kubectl_flags),
             workload_indexes: OnceCell::new(),
             pods,

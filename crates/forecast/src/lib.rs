@@ -48,8 +48,8 @@ pub use facts::{
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
-    AddressSource, BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast,
-    ForecastResult, Handovers, Harm, Impact, InputSummary, Location, LongestWait, MissingPods,
-    NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover, PlannedPod, PlannedPrePull,
-    PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
+    AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Finding, FindingReason,
+    Fold, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location, LongestWait,
+    MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover, PlannedPod,
+    PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
 };

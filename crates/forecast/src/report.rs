@@ -14,7 +14,9 @@ use schemars::JsonSchema;
 use serde::de::value::StrDeserializer;
 use serde::{Deserialize, Serialize};
 
-pub use self::handovers::{Handovers, PlannedHandover, PlannedPod, PlannedPrePull};
+pub use self::handovers::{
+    BudgetOverrides, Handovers, PlannedHandover, PlannedPod, PlannedPrePull,
+};
 pub use self::impact::{Course, Fold, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::IntOrPercent;
 pub use belay_forecast::PlannedHandover;
 use belay_forecast::{
-    Drain, EvictionClient, Facts, Finding, FindingReason, Forecast, Harm, NodeSelection, Progress,
-    Query, RoleService, Severity, Workload, WorkloadId,
+    BudgetOverrides, Drain, EvictionClient, Facts, Finding, FindingReason, Forecast, Harm,
+    NodeSelection, Progress, Query, RoleService, Severity, Workload, WorkloadId,
 };
 use belay_snapshot::Cluster;
 use serde::Serialize;
@@ -29,6 +29,10 @@ pub struct DrainQuery {
     /// No Deployment is handed over.
     pub skips_all_handovers: bool,
     pub skips_pre_pulls: bool,
+    /// The values of `--override-budget`.
+    pub overridden: Vec<String>,
+    /// Set during a run. See [`Facts::closed_at_start`].
+    pub closed_at_start: Option<BTreeSet<String>>,
     /// `None` drains one node at a time, and does not check whether more would be faster.
     pub parallel: Option<IntOrPercent>,
     /// Replaces the grace period of each evicted pod.
@@ -98,6 +102,7 @@ impl DrainPlan {
         self.warnings.clear();
         self.forecast.nodes.clear();
         self.forecast.handovers.pre_pulled.clear();
+        self.forecast.handovers.overrides = BudgetOverrides::default();
         self.forecast.findings.clear();
         self.forecast.schedule.control_plane_nodes.clear();
     }
@@ -126,6 +131,11 @@ pub fn plan(
 
     facts.kubectl_flags.clone_from(&query.kubectl_flags);
     let exclusions = exclude_handovers(&mut facts, query);
+    facts.closed_at_start.clone_from(&query.closed_at_start);
+    for workload in &mut facts.workloads {
+        let id = workload.id();
+        workload.overrides_budgets = query.overridden.iter().any(|text| id.is_named(text));
+    }
     for pod in &mut facts.pods {
         pod.grace_seconds = query.grace_period_seconds.unwrap_or(pod.grace_seconds);
     }

@@ -81,6 +81,12 @@ pub(in crate::cli) struct DrainArgs {
     /// Accept findings. "restarts" accepts outages that end during the run, or when a pod's only node returns. NAMESPACE/NAME accepts every finding of that workload. Can be repeated.
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_accepted, help_heading = "Findings")]
     accept: Vec<String>,
+    /// Delete this workload's pods if only a PodDisruptionBudget that can never open denies their eviction. Can be
+    /// repeated.
+    ///
+    /// Accepts the workload's restart, but no data loss or lasting outage. Needs the permission to delete pods.
+    #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',', value_parser = parse_workload, help_heading = "Findings")]
+    override_budget: Vec<String>,
     /// Skip nodes that are blocked, unreachable or not drained in time, drain the others, and exit with code 5.
     #[arg(long, help_heading = "Findings")]
     pub(super) skip_blocked: bool,
@@ -204,12 +210,23 @@ fn parse_pod_selector(text: &str) -> Result<String, NotFound> {
 
 fn parse_accepted(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
-    let parts: Vec<&str> = text.split('/').collect();
-    let is_name = matches!(parts.len(), 2 | 3) && parts.iter().all(|part| !part.is_empty());
-    if text != RESTARTS && !is_name {
+    if text != RESTARTS && !is_workload_name(text) {
         return Err("expected restarts, or a workload's namespace and name, such as shop/db");
     }
     Ok(text.to_owned())
+}
+
+fn parse_workload(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    if !is_workload_name(text) || text.contains('*') {
+        return Err("expected one workload's namespace and name, such as shop/db");
+    }
+    Ok(text.to_owned())
+}
+
+fn is_workload_name(text: &str) -> bool {
+    let parts: Vec<&str> = text.split('/').collect();
+    matches!(parts.len(), 2 | 3) && parts.iter().all(|part| !part.is_empty())
 }
 
 fn parse_deployment(text: &str) -> Result<Deployments, &'static str> {
@@ -246,6 +263,7 @@ impl DrainArgs {
                 .filter(|text| *text != RESTARTS)
                 .cloned()
                 .collect(),
+            overridden: self.override_budget.clone(),
         }
     }
 
@@ -275,6 +293,8 @@ impl DrainArgs {
             skipped: skipped.collect(),
             skips_all_handovers: self.skip_handover.contains(&Deployments::All),
             skips_pre_pulls: self.skip_pre_pull,
+            overridden: self.override_budget.clone(),
+            closed_at_start: None,
             parallel: Some(self.parallel),
             grace_period_seconds,
             pod_selector,

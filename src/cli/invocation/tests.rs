@@ -119,7 +119,7 @@ fn kubectl_habits_get_the_intended_flag() {
         ("belay fit -Rf prod", "reads subdirectories"),
         ("belay forecast -A", "use '--all'"),
         ("belay drain a --delete-local-data", "emptyDir"),
-        ("belay drain a --disable-eviction", "kubectl drain"),
+        ("belay drain a --disable-eviction", "--override-budget"),
         ("belay drain a --from=dump.yaml", "belay forecast"),
         ("belay drain a --evictor=eks", "belay forecast"),
     ];

@@ -45,7 +45,7 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
             Some("to read a dump, use '--from <PATH>'")
         }
         ("drain", "--disable-eviction") => {
-            Some("Belay never bypasses a budget; for this flag, use 'kubectl drain'")
+            Some("to pass one budget that can never open, use '--override-budget <NAMESPACE/NAME>'")
         }
         ("drain", "--delete-local-data") => {
             Some("omit this flag, because Belay always evicts pods with emptyDir volumes")

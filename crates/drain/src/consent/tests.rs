@@ -12,6 +12,7 @@ fn consent(accepted: &[&str]) -> AcceptFlags {
         },
         restarts: accepted.contains(&"restarts"),
         unmanaged_pods: accepted.contains(&"force"),
+        overridden: Vec::new(),
         workloads: accepted
             .iter()
             .filter(|text| text.contains('/'))
@@ -129,7 +130,9 @@ fn printed_flags_are_the_narrowest() {
     let stuck = finding("StatefulSet/shop/db", PodNeverTerminates, Course::Other);
     let etcd = finding("ControlPlane/etcd", ControlPlaneLost, Course::Other);
     let bare = finding("Pod/shop/debug", UnmanagedPod, Course::Other);
+    let hostile = finding("Thing/shop/x$(touch a)", BudgetAllowsNone, Course::Other);
     let table: [(&[&Finding], &str); _] = [
+        (&[&hostile], "--accept 'shop/x$(touch a)'"),
         (&[&restart, &cache], "--accept restarts"),
         (&[&restart, &quorum], "--accept shop/db"),
         (
@@ -143,7 +146,7 @@ fn printed_flags_are_the_narrowest() {
         (&[&etcd], "--accept ControlPlane/etcd"),
     ];
     for (findings, expected) in table {
-        assert_eq!(flags(findings).join(" "), expected);
+        assert_eq!(shell::words(&flags(findings)), expected);
     }
 }
 

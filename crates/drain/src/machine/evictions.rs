@@ -8,6 +8,7 @@ use belay_core::eviction::Controller;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
+use super::overrides;
 use super::pause::{Flow, Pause};
 use super::requests::Subject;
 use crate::event::{EventKind, WaitMessage};
@@ -33,9 +34,15 @@ impl Denial {
     }
 }
 
+/// A request whose response has not been collected.
+struct Removal {
+    pod: Rc<Pod>,
+    is_deletion: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Evictions {
-    in_flight: Vec<Rc<Pod>>,
+    in_flight: Vec<Removal>,
     /// The UIDs of the evicted pods.
     allowed: BTreeSet<String>,
     /// The last denial, by the pod's UID.
@@ -60,9 +67,13 @@ impl Evictions {
         Some(&failure.message)
     }
 
-    /// Requests the evictions that were not just denied, up to [`CONCURRENT_REQUESTS`] in flight. Returns the pods'
-    /// previous denials.
-    pub(super) fn request(&mut self, cx: &mut Context<'_>, pods: &[Rc<Pod>]) -> Vec<WaitMessage> {
+    /// Requests the evictions that were not just denied, up to [`CONCURRENT_REQUESTS`] in flight. Deletes a pod
+    /// instead if `--override-budget` permits that. Returns the pods' previous denials.
+    pub(super) fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        pods: &[Rc<Pod>],
+    ) -> Flow<Vec<WaitMessage>> {
         let mut waits = Vec::new();
         for pod in pods {
             let denial = self.denials.get(pod.uid());
@@ -71,25 +82,58 @@ impl Evictions {
             }
 
             let is_due = denial.is_none_or(|denial| cx.elapsed(denial.at) >= RETRY_INTERVAL);
-            if is_due && self.in_flight.len() < CONCURRENT_REQUESTS {
-                cx.evicted.insert(pod.uid().to_owned());
-                cx.requests.send(Request::Evict(pod.view.object()), cx.now);
-                self.in_flight.push(Rc::clone(pod));
+            // Admission precedes the budgets, so only their recent denial shows that no webhook holds the pod.
+            let is_budget = denial.is_some_and(|denial| denial.failure.kind == ErrorKind::Budget);
+            let mut is_deletion = false;
+            if is_budget && !is_due {
+                match overrides::may_delete(cx, pod) {
+                    Ok(is_permitted) => is_deletion = is_permitted,
+                    Err(Pause::Waiting(causes)) => waits.extend(causes),
+                    Err(Pause::Pending) => {}
+                    Err(stop) => return Err(stop),
+                }
+            }
+
+            if (is_due || is_deletion) && self.in_flight.len() < CONCURRENT_REQUESTS {
+                self.send(cx, pod, is_deletion);
             }
         }
-        waits
+        Ok(waits)
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>, pod: &Rc<Pod>, is_deletion: bool) {
+        let request = if is_deletion {
+            cx.deleted_at = cx.now;
+            Request::Delete(pod.view.object())
+        } else {
+            Request::Evict(pod.view.object())
+        };
+        cx.evicted.insert(pod.uid().to_owned());
+        cx.requests.send(request, cx.now);
+        self.in_flight.push(Removal {
+            pod: Rc::clone(pod),
+            is_deletion,
+        });
     }
 
     /// Records the responses. Returns whether a request is still in flight.
     pub(super) fn collect(&mut self, cx: &mut Context<'_>, node: &str) -> bool {
-        for pod in std::mem::take(&mut self.in_flight) {
+        for Removal { pod, is_deletion } in std::mem::take(&mut self.in_flight) {
             let subject = Subject::Eviction(pod.uid().to_owned());
             let Some(response) = cx.requests.outcome(&subject) else {
-                self.in_flight.push(pod);
+                self.in_flight.push(Removal { pod, is_deletion });
                 continue;
             };
 
-            match response.result.clone() {
+            let result = response.result.clone();
+            if is_deletion {
+                cx.deleted_at = cx.now;
+            }
+            match result {
+                Ok(_) if is_deletion => {
+                    overrides::report_deletion(cx, node, &pod);
+                    self.record_allowed(&pod);
+                }
                 Ok(_) => {
                     report_eviction(cx, node, &pod);
                     self.record_allowed(&pod);

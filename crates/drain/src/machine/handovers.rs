@@ -49,7 +49,7 @@ pub(super) fn advice(workload: &WorkloadId) -> String {
     format!(
         "To evict the pod without a handover, add --skip-handover {} (or set \
          belay.dev/handover: \"Off\"), and accept its downtime at the prompt or with --accept restarts",
-        workload.path()
+        belay_core::shell::word(workload.path())
     )
 }
 

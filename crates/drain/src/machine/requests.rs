@@ -66,7 +66,7 @@ impl Subject {
             Request::GetSandbox(pod) => Self::Sandbox(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
-            Request::Evict(pod) => Self::Eviction(pod.uid.clone()),
+            Request::Evict(pod) | Request::Delete(pod) => Self::Eviction(pod.uid.clone()),
             Request::PrePull { name, request } => match request {
                 PrePullRequest::Prepare(_) => Self::Original(name.clone()),
                 PrePullRequest::Create {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use belay_core::shell;
 use belay_core::wording::{counted, list_at_most};
 use belay_forecast::{
     Course, Finding, FindingReason, Forecast, PlannedHandover, Severity, WorkloadId, duration,
@@ -26,6 +27,7 @@ impl Proposal {
             "handovers": plan.handovers,
             "skippedHandovers": plan.skipped,
             "prePulls": plan.forecast.handovers.pre_pulled,
+            "overriddenBudgets": plan.forecast.handovers.overrides.budgets,
         });
         reporter.document(EventKind::Forecast, &fields, self);
 
@@ -76,6 +78,12 @@ impl Proposal {
 
     /// Returns why the run must not start. JSON output also gets that as an event.
     pub fn refusal(&self, mode: Mode, reporter: &Reporter) -> Option<String> {
+        if let Some(refusal) = self.override_refusal() {
+            let event = Event::new(EventKind::Refused, None).with(refusal.replace('\n', " "));
+            reporter.record(&event, Some(&json!({"flags": []})));
+            return Some(refusal);
+        }
+
         let mut findings = self.options.consent.obstacles(&self.plan.forecast);
         findings.retain(|finding| mode.refuses(finding));
         // The next attempt waits for the starting pods, so it needs no flag for them.
@@ -87,13 +95,13 @@ impl Proposal {
         }
 
         let mut lines = self.explain_refusal(&findings);
-        let flags = consent::flags(&findings).join(" ");
+        let arguments = consent::flags(&findings);
         lines.push(format!(
-            "Fix the findings, or accept them by adding: {flags}"
+            "Fix the findings, or accept them by adding: {}",
+            shell::words(&arguments)
         ));
 
         let event = Event::new(EventKind::Refused, None).with(lines.join(" "));
-        let arguments: Vec<&str> = flags.split(' ').collect();
         reporter.record(&event, Some(&json!({"flags": arguments})));
         Some(lines.join("\n"))
     }
@@ -139,8 +147,8 @@ impl Proposal {
         }
         if is_blocked {
             notes.push(
-                "Belay tries an accepted blocked drain until --timeout, and never bypasses a budget. To drain only the \
-                 other nodes, add --skip-blocked.",
+                "Belay tries an accepted blocked drain until --timeout, because --accept bypasses no budget. To drain only \
+                 the other nodes, add --skip-blocked.",
             );
         }
         if !self.claims.is_empty() {
@@ -150,6 +158,7 @@ impl Proposal {
         }
 
         lines.extend(notes.into_iter().map(str::to_owned));
+        lines.extend(self.override_hints.iter().cloned());
         lines
     }
 
@@ -161,6 +170,9 @@ impl Proposal {
         prompt::write_handovers(page, &self.plan.handovers);
         prompt::write_pre_pulls(page, &forecast.handovers.pre_pulled);
         prompt::write_jobs(page, &awaited_jobs);
+        for sentence in self.describe_overrides() {
+            page.paragraph(0, &sentence);
+        }
 
         let strictest = AcceptFlags {
             fail_on: Severity::DataLoss,
@@ -248,6 +260,7 @@ impl HumanReadable for Proposal {
         write_skipped_handovers(page, plan);
         write_applications(page, &plan.forecast);
         write_pre_pulls(page, &plan.forecast.handovers.pre_pulled);
+        write_overrides(page, &self.describe_overrides());
 
         page.gap();
         self.write_nodes(page);
@@ -324,6 +337,18 @@ fn write_applications(page: &mut Page, forecast: &Forecast) {
     );
     for sets in &applications {
         page.bullet(&list_at_most(sets, 5));
+    }
+}
+
+fn write_overrides(page: &mut Page, sentences: &[String]) {
+    if sentences.is_empty() {
+        return;
+    }
+
+    page.gap();
+    page.heading("Overridden budgets", "");
+    for sentence in sentences {
+        page.bullet(sentence);
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_cluster::clock::Clock;
 use belay_cluster::watch::discovery::Documents;
+use belay_forecast::WorkloadId;
 use belay_inspect::input::progress::ProgressLine;
 use kube::Client;
 use tokio::time::Instant;
@@ -77,7 +78,9 @@ impl Proposal {
 
     /// Checks that the user has every permission, and that no other run is draining one of the nodes.
     pub async fn check(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<()> {
-        permissions::check(client, self.options.exec.is_some()).await?;
+        let overridden = self.plan.forecast.handovers.overrides.budgets.keys();
+        let deletes_in = overridden.filter_map(WorkloadId::namespace).collect();
+        permissions::check(client, self.options.exec.is_some(), deletes_in).await?;
         self.check_claims_are_abandoned(client, reporter).await
     }
 

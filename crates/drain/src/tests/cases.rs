@@ -8,6 +8,7 @@ mod evictions;
 mod guards;
 mod maintenance;
 mod other_actors;
+mod overrides;
 mod passing_trouble;
 mod pre_pulls;
 mod resumption;

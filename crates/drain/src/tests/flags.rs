@@ -20,6 +20,7 @@ pub(super) struct Flags {
     pub(super) parallel: u32,
     pub(super) timeout: Seconds,
     pub(super) accept: Vec<Name>,
+    pub(super) overridden: Vec<Name>,
     pub(super) fail_on: Severity,
     pub(super) force: bool,
     pub(super) until: bool,
@@ -39,6 +40,7 @@ impl Default for Flags {
             parallel: 1,
             timeout: 300,
             accept: Vec::new(),
+            overridden: Vec::new(),
             fail_on: Severity::DataLoss,
             force: false,
             until: false,
@@ -79,6 +81,16 @@ impl Flags {
         self
     }
 
+    pub(super) fn override_budget(mut self, value: Name) -> Self {
+        self.overridden.push(value);
+        self
+    }
+
+    pub(super) fn overrides(&self, name: &str) -> bool {
+        let mut values = self.overridden.iter();
+        values.any(|value| value.split_once('/') == Some((NAMESPACE, name)))
+    }
+
     /// Returns whether `--accept` specifies the workload or the static pod with this name.
     pub(super) fn accepts(&self, name: &str) -> bool {
         self.accept
@@ -108,6 +120,7 @@ impl Flags {
             skip_wait_seconds: self.skip_wait_seconds,
             skips_pre_pulls: self.skip_pre_pull,
             pod_selector: self.excluded_pod.map(|name| format!("pod!={name}")),
+            overridden: self.overridden.iter().map(ToString::to_string).collect(),
             ..DrainQuery::default()
         };
 
@@ -117,6 +130,7 @@ impl Flags {
             restarts: self.accepts_restarts(),
             unmanaged_pods: self.force,
             workloads: workloads.map(ToString::to_string).collect(),
+            overridden: query.overridden.clone(),
         };
 
         Options {

@@ -24,8 +24,17 @@ pub(super) fn generate(seed: u64) -> Scenario {
     scenario.nodes = cluster::nodes(&mut rng);
     scenario.workloads = cluster::workloads(&mut rng, &scenario.nodes);
     let storage = cluster::storage(&mut rng, seed, &scenario.nodes);
+    let has_overrides = storage.is_some() && rng.one_in(2);
     scenario.workloads.extend(storage);
+    if has_overrides {
+        scenario
+            .workloads
+            .push(cluster::guarded(&mut rng, &scenario.nodes));
+    }
     scenario.flags = flags::generate(&mut rng, &scenario);
+    if has_overrides {
+        scenario.flags.overridden = flags::overridden(&mut rng, &scenario);
+    }
     scenario.incidents = faults::generate(&mut rng, &scenario);
     scenario.is_compared_with_forecast =
         scenario.incidents.is_empty() && !scenario.flags.deletes_nodes();

@@ -8,6 +8,7 @@ mod jobs;
 mod load_balancers;
 mod other_actors;
 mod outcomes;
+mod overrides;
 mod pre_pulls;
 mod returns;
 mod roles;
@@ -21,6 +22,7 @@ use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
 use serde_json::Value;
 
 use self::outcomes::Outcomes;
+use self::overrides::ClosedBudgets;
 use super::flags::Flags;
 use super::model::{Model, ModelNode, ModelPod};
 use super::scenario::{Defect, Maintenance, Name, Seconds};
@@ -109,6 +111,7 @@ struct Attempt {
     kept_cordons: BTreeSet<String>,
     /// It has crashed, or has ended while no Node existed that could keep its record.
     may_lose_records: bool,
+    budgets: ClosedBudgets,
     /// When it has detached each pod, by UID.
     detached: BTreeMap<String, Seconds>,
     /// A node has failed or was deleted, or can be cordoned for a Job.
@@ -186,6 +189,7 @@ impl Referee {
             started_at: model.now,
             latest_event_at: model.now,
             passed: skipped.keys().cloned().collect(),
+            budgets: ClosedBudgets::new(model),
             ..Attempt::default()
         };
         self.is_running = true;
@@ -274,6 +278,7 @@ impl Referee {
 
     pub(super) fn check_second(&mut self, model: &Model) -> anyhow::Result<()> {
         self.check_availability(model)?;
+        self.attempt.budgets.follow(model);
         self.follow_updates(model);
         self.follow_traffic(model);
         self.follow_stranded_pods(model);
@@ -297,7 +302,12 @@ impl Referee {
                 .map_or(Ok(()), |node| self.check_patch(node, patch, model)),
             Request::Evict(pod) => model
                 .pod(&pod.uid)
+                .filter(|pod| model.budget_allows(pod))
                 .map_or(Ok(()), |pod| self.check_eviction(pod, model)),
+            Request::Delete(pod) => model.pod(&pod.uid).map_or(Ok(()), |pod| {
+                self.check_deletion(pod, model)?;
+                self.check_eviction(pod, model)
+            }),
             Request::Run {
                 flag: CommandFlag::Exec,
                 node,
@@ -331,7 +341,7 @@ impl Referee {
     }
 
     fn check_eviction(&self, pod: &ModelPod, model: &Model) -> anyhow::Result<()> {
-        if pod.deleted_at.is_some() || !model.budget_allows(pod) {
+        if pod.deleted_at.is_some() {
             return Ok(());
         }
         ensure!(
@@ -379,10 +389,13 @@ impl Referee {
 
     /// Checks a request directly before the API server performs it.
     pub(super) fn check_arrival(&mut self, request: &Request, model: &Model) -> anyhow::Result<()> {
-        if let Request::Evict(pod) = request
+        if let Request::Evict(pod) | Request::Delete(pod) = request
             && let Some(pod) = model.pod(&pod.uid)
-            && model.budget_allows(pod)
         {
+            if matches!(request, Request::Evict(_)) && !model.budget_allows(pod) {
+                self.attempt.budgets.denied.insert(pod.uid.clone());
+                return Ok(());
+            }
             if pod.is_serving() {
                 self.check_peers_have_recovered(pod, model)?;
                 self.check_role_has_moved(pod, model)?;
@@ -403,7 +416,7 @@ impl Referee {
             Request::Detach { pod, .. } => {
                 self.attempt.detached.insert(pod.uid.clone(), model.now);
             }
-            Request::Evict(pod) => {
+            Request::Evict(pod) | Request::Delete(pod) => {
                 let pod = model.pod(&pod.uid).unwrap();
                 if let Some(cordon) = self.cordons.get_mut(&pod.node) {
                     cordon.evicted.insert(pod.workload.name);

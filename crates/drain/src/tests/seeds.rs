@@ -61,6 +61,10 @@ const SITUATIONS: &[Situation] = &[
         lines: &["pod pg-0*as unhealthy", "Evicted shop/pg-0", "exit with 0"],
     },
     Situation {
+        name: "a budget is overridden",
+        lines: &["despite PodDisruptionBudget", "exit with 0"],
+    },
+    Situation {
         name: "a webhook is handed over",
         lines: &["Detached shop/certs-0"],
     },

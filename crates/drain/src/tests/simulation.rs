@@ -179,6 +179,10 @@ impl Simulation {
         };
         proposal.defer_transient_findings(Mode::Unattended);
 
+        if let Some(refusal) = proposal.override_refusal() {
+            self.exit(4, &refusal);
+            return None;
+        }
         let obstacles = proposal.options.consent.obstacles(&proposal.plan.forecast);
         if obstacles.is_empty() {
             return Some(proposal);

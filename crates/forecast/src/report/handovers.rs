@@ -22,6 +22,20 @@ pub struct Handovers {
     pub pre_pulls: Vec<PlannedPrePull>,
     /// The workloads that are to get a pre-pull, on any node.
     pub pre_pulled: BTreeSet<WorkloadId>,
+    pub overrides: BudgetOverrides,
+}
+
+/// What `--override-budget` does in the state of the input. Each budget and pod is `NAMESPACE/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BudgetOverrides {
+    /// For each named workload, the budgets despite which its pods can be deleted.
+    pub budgets: BTreeMap<WorkloadId, BTreeSet<String>>,
+    /// Those of them that can never open. The others overlap.
+    pub closed: BTreeSet<String>,
+    /// For each named workload with a closed budget that an operator needs, that budget.
+    pub refused: BTreeMap<WorkloadId, String>,
+    /// The pods that can be deleted now, if their budgets deny the eviction.
+    pub deletable_pods: BTreeSet<String>,
 }
 
 /// A pod whose replacement's images are pulled before its eviction.

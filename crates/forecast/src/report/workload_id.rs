@@ -26,6 +26,11 @@ impl WorkloadId {
         Self(format!("{kind}/{name}"))
     }
 
+    /// Returns whether the text is this ID, with or without its kind.
+    pub fn is_named(&self, text: &str) -> bool {
+        text == &**self || text == self.path()
+    }
+
     pub fn kind(&self) -> &str {
         self.0.split_once('/').unwrap_or_default().0
     }

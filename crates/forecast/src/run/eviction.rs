@@ -258,7 +258,8 @@ impl<'a> Run<'a> {
             return;
         }
 
-        if self.is_denied_by_budgets(pod) {
+        let healthy = |budget| self.health.healthy_pods(budget);
+        if self.is_denied_by_budgets(pod) && !self.inventory.may_delete(pod, healthy) {
             self.wait(pod, Denial::BY_BUDGET);
         } else {
             self.report_simultaneous_evictions(pod, node);

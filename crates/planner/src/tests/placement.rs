@@ -291,6 +291,10 @@ fn pods_that_share_a_disk_are_not_separated() {
                 "spec": {"volumeName": "pv", "accessModes": [access_mode]}, "status": {"phase": "Bound"}}))
             .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv"},
                 "spec": {"csi": {"driver": "disk.example.com"}}}));
-        assert_eq!(nodes(&scene.plan(&PlanOptions::default())), expected, "{access_mode}");
+        assert_eq!(
+            nodes(&scene.plan(&PlanOptions::default())),
+            expected,
+            "{access_mode}"
+        );
     }
 }

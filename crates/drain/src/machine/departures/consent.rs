@@ -67,7 +67,7 @@ pub(super) fn expectation(
         announcement,
         is_single_replica: replicas <= 1,
         is_accepted: flags.covers(id),
-        are_restarts_accepted: flags.covers_all_downtime() || flags.restarts,
+        are_restarts_accepted: flags.covers_all_downtime() || flags.restarts || flags.overrides(id),
         first_harm: forecast_harm(&first_plan.forecast.findings, id, &plan.node),
     }
 }

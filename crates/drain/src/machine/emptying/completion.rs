@@ -167,7 +167,7 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
             .active_pods(workload)
             .any(|other| other.is_ready() && !other.is_on(&plan.node));
         if cx.has_exec() && !has_sibling && !is_outage_accepted(cx, plan, pod) {
-            let path = workload.path();
+            let path = belay_core::shell::word(workload.path());
             return Err(Pause::waiting(format!(
                 "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready \
                  pod. Remove the toleration, or accept the outage with --skip-handover {path} --accept {path}",

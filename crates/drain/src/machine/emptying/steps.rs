@@ -165,7 +165,7 @@ impl Emptying {
             pods.push(Rc::clone(pod));
         }
 
-        Ok(self.evictions.request(cx, &pods))
+        self.evictions.request(cx, &pods)
     }
 
     fn describe(

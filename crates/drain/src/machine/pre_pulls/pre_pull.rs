@@ -88,8 +88,8 @@ impl PrePull {
         let workload = &self.order.planned.workload;
         let message = match (&self.error, &self.attempt) {
             (Some(error), _) => format!(
-                "its replacement would not start: {error}. To accept an outage that may not end, add --accept {}",
-                consent::argument(workload)
+                "its replacement would not start: {error}. To accept an outage that may not end, add {}",
+                consent::accept_flag(workload)
             ),
             (None, Some(attempt)) => format!("node {} is pulling its images", attempt.target),
             (None, None) => "its pre-pull has not started yet".to_owned(),

@@ -85,6 +85,16 @@ pub(super) fn storage(rng: &mut SeededRng, seed: u64, nodes: &[Name]) -> Option<
     Some(workload)
 }
 
+/// Returns a StatefulSet whose budget can never open.
+pub(super) fn guarded(rng: &mut SeededRng, nodes: &[Name]) -> Workload {
+    let replicas = rng.choose(&[1, 1, 2, 3]);
+    let ledger = Workload::stateful_set("ledger", &places(rng, replicas, &workers(nodes)));
+    Workload {
+        is_pinned: replicas == 1 && rng.one_in(2),
+        ..ledger.min_available(replicas)
+    }
+}
+
 /// Returns a node for each replica. They are usually spread, as a scheduler would place them.
 fn places(rng: &mut SeededRng, replicas: usize, workers: &[Name]) -> Vec<Name> {
     if rng.one_in(3) {

@@ -34,6 +34,28 @@ pub(super) fn generate(rng: &mut SeededRng, scenario: &Scenario) -> Flags {
     flags
 }
 
+/// Usually names the workload with the closed budget. The others can have an open budget, or none.
+pub(super) fn overridden(rng: &mut SeededRng, scenario: &Scenario) -> Vec<Name> {
+    let mut values = Vec::new();
+    if !rng.one_in(8) {
+        values.push("shop/ledger");
+    }
+    for (name, value) in [
+        ("web", "shop/web"),
+        ("quorum", "shop/quorum"),
+        ("cms", "shop/cms"),
+    ] {
+        let exists = scenario
+            .workloads
+            .iter()
+            .any(|workload| workload.name == name);
+        if exists && rng.one_in(2) {
+            values.push(value);
+        }
+    }
+    values
+}
+
 fn maintenance(rng: &mut SeededRng) -> Option<Maintenance> {
     Some(match rng.below(12) {
         0 | 1 => return None,

@@ -54,6 +54,7 @@ impl Model {
             }),
             Request::Return(pod) => self.update_pod(&pod.uid, held_pod::unmark),
             Request::Evict(pod) => self.evict(&pod.uid)?,
+            Request::Delete(pod) => self.delete(&pod.uid)?,
             Request::PrePull { name, request } => self.respond_to_pre_pull(name, request)?,
             Request::Forecast { node, query } => self.plan(node, query)?,
             Request::Run { .. } => unreachable!("a command is no request to the API server"),
@@ -125,17 +126,20 @@ impl Model {
     }
 
     fn evict(&mut self, uid: &str) -> Result<Reply, RequestError> {
-        let Some(index) = self.pods.iter().position(|pod| pod.uid == uid) else {
-            return Err(error(ErrorKind::Gone, "the pod does not exist"));
-        };
-        if !self.budget_allows(&self.pods[index]) {
+        if self.pod(uid).is_some_and(|pod| !self.budget_allows(pod)) {
             return Err(error(
-                ErrorKind::Denied,
+                ErrorKind::Budget,
                 "Cannot evict pod as it would violate the pod's disruption budget.",
             ));
         }
+        self.delete(uid)
+    }
 
-        self.pods[index].terminate(self.now);
+    fn delete(&mut self, uid: &str) -> Result<Reply, RequestError> {
+        let Some(pod) = self.pods.iter_mut().find(|pod| pod.uid == uid) else {
+            return Err(error(ErrorKind::Gone, "the pod does not exist"));
+        };
+        pod.terminate(self.now);
         self.publish();
         Ok(Reply::Written)
     }

@@ -211,6 +211,14 @@ impl App {
         counts
     }
 
+    /// Returns whether a budget for all pods denies an eviction even if they are healthy.
+    pub(crate) fn has_closed_budget(&self, now: Seconds) -> bool {
+        let budgets = self.budgets(now);
+        budgets
+            .iter()
+            .any(|budget| budget.min_available >= self.replicas)
+    }
+
     fn budgets(&self, now: Seconds) -> Vec<Budget> {
         let budget = |role, min_available| Budget {
             role,

@@ -41,8 +41,11 @@ impl Model {
         let client = EvictionClient::standalone();
         let cluster = self.snapshot();
         let installation = Installation::find(&cluster, None, "belay")?;
-        let ForecastInput { input, facts } =
+        let ForecastInput { input, mut facts } =
             ForecastInput::from_cluster(cluster, installation, Some(client), None)?;
+        for workload in &mut facts.workloads {
+            workload.overrides_budgets = flags.overrides(&workload.name);
+        }
 
         let query = flags.options().query;
         let drain = Query::Drain(Drain {

@@ -186,7 +186,7 @@ impl Referee {
             "outcome: without {name}, {workload} has no majority"
         );
         ensure!(
-            self.flags.accepts_restarts(),
+            self.flags.accepts_restarts() || self.flags.overrides(workload),
             "outcome: without {name}, {workload} is down"
         );
         ensure!(

@@ -21,8 +21,8 @@ impl Referee {
             other.uid != pod.uid && is_known_to_serve(other, model.now) && is_schedulable
         };
         // Without a standby, the database restarts like a single instance.
-        let is_restart =
-            self.flags.accepts_restarts() && !model.pods_of(workload).any(can_take_over);
+        let accepts_restart = self.flags.accepts_restarts() || self.flags.overrides(workload);
+        let is_restart = accepts_restart && !model.pods_of(workload).any(can_take_over);
 
         ensure!(
             !was_primary || is_restart || self.accepts_lasting_outage(workload),

@@ -50,6 +50,7 @@ fn is_write(request: &Request) -> bool {
             | Request::Detach { .. }
             | Request::Return(_)
             | Request::Evict(_)
+            | Request::Delete(_)
             | Request::PrePull {
                 request: PrePullRequest::Create { .. } | PrePullRequest::Delete,
                 ..

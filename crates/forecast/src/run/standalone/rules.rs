@@ -115,6 +115,11 @@ impl Run<'_> {
     fn handover_obstacle(&self, pod: PodIndex) -> Option<String> {
         if let Some(busy) = self.busy_hold(pod) {
             Some(format!("busy rule {} holds the pod", busy.rule))
+        } else if self
+            .inventory
+            .may_delete(pod, |budget| self.settled(budget) + 1)
+        {
+            None
         } else if self.budgets_of(pod).len() > 1 {
             Some("several PodDisruptionBudgets select the pod".to_owned())
         } else if self.stays_denied(pod, 1) {
@@ -190,7 +195,7 @@ impl Run<'_> {
                 .filter(|other| self.will_serve(**other))
                 .count() as u32;
             let other_pods = self.settled(*budget).saturating_sub(own_pods);
-            inventory.allows(*budget, other_pods + 1, true)
+            inventory.is_overridden(pod, *budget) || inventory.allows(*budget, other_pods + 1, true)
         };
         self.budgets_of(pod).iter().all(allows_last)
     }
