@@ -63,6 +63,9 @@ pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
 /// The recommended label for the name of an application.
 pub const APP_NAME: &str = "app.kubernetes.io/name";
 
+/// The recommended label for a part of an application.
+pub const APP_COMPONENT: &str = "app.kubernetes.io/component";
+
 /// The recommended label for one installation of an application, such as a Helm release.
 pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
 
@@ -77,6 +80,9 @@ pub const JOB_COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index
 
 /// The label that the StatefulSet controller sets on each of its pods.
 pub const MEMBER_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+
+/// The ordinal of a StatefulSet's pod.
+pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 /// The revision from which a StatefulSet or DaemonSet created the pod.
 pub const REVISION_HASH: &str = "controller-revision-hash";

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use belay_core::labels::{
-    JOB_COMPLETION_INDEX, MEMBER_LABEL, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL,
+    JOB_COMPLETION_INDEX, MEMBER_LABEL, POD_INDEX, REVISION_HASH, ROLLOUT_HASH_LABEL,
+    TEMPLATE_HASH_LABEL,
 };
 use belay_objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
 
@@ -207,7 +208,7 @@ impl<'a> ReplicaBuilder<'a> {
             WorkloadKind::StatefulSet => vec![
                 (REVISION_HASH, format!("{name}-{revision}")),
                 (MEMBER_LABEL, self.ordinal_name(position)),
-                ("apps.kubernetes.io/pod-index", expand("{ordinal}")),
+                (POD_INDEX, expand("{ordinal}")),
             ],
             WorkloadKind::Job | WorkloadKind::CronJob => vec![
                 ("batch.kubernetes.io/job-name", name.clone()),

@@ -13,7 +13,7 @@ use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
 
 use belay_core::api_versions::POLICY_V1;
-use belay_core::labels::{APP_INSTANCE, APP_NAME};
+use belay_core::labels::{APP_COMPONENT, APP_INSTANCE, APP_NAME};
 use belay_decide::probe::{
     ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, NotReachedReason, POD, Reply,
     Verdict,
@@ -41,7 +41,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(35);
 const DEFAULT_PORT: i32 = 443;
 
 /// The labels that the chart sets on both the webhook configuration and the webhook pods.
-const WEBHOOK_LABELS: [&str; 3] = [APP_NAME, APP_INSTANCE, "app.kubernetes.io/component"];
+const WEBHOOK_LABELS: [&str; 3] = [APP_NAME, APP_INSTANCE, APP_COMPONENT];
 
 /// A client that probes the webhook.
 #[derive(Clone)]

@@ -362,10 +362,14 @@ impl FindingDraft<'_> {
     }
 }
 
-/// Returns whether a StatefulSet lacks a pod whose creation nothing delays. The pod is missing only for a moment after
-/// the old one is gone, but `belay drain` can start in that moment after a crash.
+/// Returns whether an operator is about to recreate an instance, or a StatefulSet lacks a pod whose creation nothing
+/// delays. That lasts only for a moment, but `belay drain` can start in that moment after a crash.
 fn is_recreating_member(inventory: &Inventory<'_>, workload: usize) -> bool {
     let members = inventory.members(workload);
+    if inventory.workloads[workload].instance_operator().is_some() {
+        return members.iter().any(|pod| inventory.pod(*pod).is_terminating);
+    }
+
     let lacks_member = inventory.workloads[workload].is_stateful_set()
         && members.len() < inventory.desired_pods(workload) as usize;
 

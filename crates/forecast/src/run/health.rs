@@ -178,11 +178,11 @@ impl Health {
     pub(super) fn restore(&mut self, inventory: &Inventory<'_>, pod: PodIndex) {
         let facts = inventory.pod(pod);
         let node = inventory.model.initial_node(pod);
-        let is_member = inventory.workload_of(pod).has_members();
+        let is_stateful = inventory.workload_of(pod).is_stateful_set();
         let stage = match (node, facts.is_terminating) {
             (Some(node), false) => Stage::Bound(node),
             (None, false) => Stage::Unplaced,
-            (Some(_), true) if is_member => Stage::Uncreated,
+            (Some(_), true) if is_stateful => Stage::Uncreated,
             // Other controllers are assumed to have created the replacement of a terminating pod already.
             (_, true) => Stage::Absent,
         };

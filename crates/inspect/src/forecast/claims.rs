@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_cluster::project::{self, VolumeClaim};
 use belay_cluster::watch::subset::ClaimSubset;
+use belay_core::labels::APP_COMPONENT;
 use belay_forecast::{Facts, OnlyCopy, Storage, Workload};
 use belay_objects::{Object, Pod};
 
@@ -22,7 +23,7 @@ struct Volume {
     reclaim_policy: String,
 }
 
-/// The values of `app.kubernetes.io/component` with which charts mark a pod that has no data, or only a copy.
+/// The values of [`APP_COMPONENT`] with which charts mark a pod that has no data, or only a copy.
 const SECONDARY_COMPONENTS: [&str; 6] =
     ["arbiter", "hidden", "read", "replica", "secondary", "slave"];
 
@@ -173,7 +174,7 @@ impl Claims {
 /// Describes the `emptyDir` volume with a database's data directory. The database of a task, such as a CI job, is
 /// temporary anyway.
 pub(super) fn database_on_empty_dir(pod: &Pod) -> Option<OnlyCopy> {
-    let component = pod.metadata.label("app.kubernetes.io/component");
+    let component = pod.metadata.label(APP_COMPONENT);
     if pod.runs_to_completion() || component.is_some_and(|it| SECONDARY_COMPONENTS.contains(&it)) {
         return None;
     }

@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::labels::POD_INDEX;
 use belay_forecast::{Facts, RoleService, WorkloadId};
 use belay_objects::{Pod, ServiceRef};
 
 use super::indexes::WorkloadIndex;
 use super::services::Service;
-
-/// Like the pod's name, this label identifies one pod of a StatefulSet.
-const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 /// The pods that one Service selects.
 #[derive(Default)]

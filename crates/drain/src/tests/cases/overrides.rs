@@ -109,10 +109,6 @@ fn budget_that_can_open_is_respected() {
         workload,
         seconds: FOREVER,
     };
-    let scaled = |replicas| Fault::Scale {
-        workload: "db",
-        replicas,
-    };
     check(&[
         waits(
             "a replacement does not start",
@@ -124,13 +120,23 @@ fn budget_that_can_open_is_respected() {
             "it closes during the run",
             vec![members(&["n1", "n2"], 1)],
             flags("shop/db"),
-            scaled(1).at("forecast for n1"),
+            Fault::CloseBudget {
+                workload: "db",
+                seconds: FOREVER,
+            }
+            .at("forecast for n1"),
         ),
         Case {
             name: "it opens during the run",
             workloads: vec![members(&["n1"], 1).startup(100)],
             flags: flags("shop/db"),
-            incidents: vec![scaled(2).at("n1 Cordoned")],
+            incidents: vec![
+                Fault::Scale {
+                    workload: "db",
+                    replicas: 2,
+                }
+                .at("n1 Cordoned"),
+            ],
             lines: &["pod db-1 is ready", "Evicted shop/db-0"],
             absent: &[DELETED],
             ..Case::default()

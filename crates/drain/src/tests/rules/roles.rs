@@ -18,7 +18,7 @@ impl Referee {
             let is_schedulable = model
                 .node(&other.node)
                 .is_some_and(|node| !node.is_cordoned);
-            other.uid != pod.uid && is_known_to_serve(other, model.now) && is_schedulable
+            !other.is_on(&pod.node) && is_known_to_serve(other, model.now) && is_schedulable
         };
         // Without a standby, the database restarts like a single instance.
         let accepts_restart = self.flags.accepts_restarts() || self.flags.overrides(workload);

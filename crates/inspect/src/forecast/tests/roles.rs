@@ -154,7 +154,8 @@ fn forecast_follows_the_roles() {
             name: "the only standby is on a cordoned node",
             has_budgets: false,
             drained: &["node-1", "node-2"],
-            with_kubectl: &[PrimaryEvicted],
+            // kubectl can drain the second node before the former primary is ready.
+            with_kubectl: &[NoReplicaLeft, PrimaryEvicted],
             with_belay: &[PrimaryEvicted],
             ..Case::default()
         },
