@@ -73,7 +73,7 @@ rules:
     verbs: [list]
 ---
 # Optional: lets `belay drain` pull a pod's images before its eviction, and test each node after its maintenance.
-# It also lets `belay cleanup` delete the pods that do so.
+# It also lets `belay cleanup` delete the pods that do so. --override-budget needs only its verb delete.
 # Whoever can create pods can use each namespace's Secrets and ServiceAccounts. To limit that, bind this role with a
 # RoleBinding in only some namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
