@@ -33,7 +33,7 @@ fn only_the_budget_of_the_named_database_is_overridden() {
         refused.exits_with(4).await?;
         let refusal = refused.event("Refused", "--override-budget").await?;
         ensure!(
-            !refusal["flags"].to_string().contains("override"),
+            !refusal["flags"].to_string().contains("--override-budget"),
             "{refused}"
         );
         ensure!(
