@@ -35,6 +35,7 @@ const RARE_SEEDS: &[u64] = &[
     605_387, // The kubelet of the first target rejects a pre-pull pod.
     707_442, // A workload has recovered only between a scale-down and a scale-up.
     716_997, // Another run has the last node when its record is due.
+    803_108, // A run continues while a standby is starting.
 ];
 
 /// Something that at least one fixed seed must reach.

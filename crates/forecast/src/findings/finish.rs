@@ -362,12 +362,13 @@ impl FindingDraft<'_> {
     }
 }
 
-/// Returns whether an operator is about to recreate an instance, or a StatefulSet lacks a pod whose creation nothing
+/// Returns whether an operator is restarting an instance, or a StatefulSet lacks a pod whose creation nothing
 /// delays. That lasts only for a moment, but `belay drain` can start in that moment after a crash.
 fn is_recreating_member(inventory: &Inventory<'_>, workload: usize) -> bool {
     let members = inventory.members(workload);
     if inventory.workloads[workload].instance_operator().is_some() {
-        return members.iter().any(|pod| inventory.pod(*pod).is_terminating);
+        let mut pods = members.iter().map(|pod| inventory.pod(*pod));
+        return pods.any(|pod| pod.is_terminating || pod.is_warming_up);
     }
 
     let lacks_member = inventory.workloads[workload].is_stateful_set()
