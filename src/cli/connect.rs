@@ -8,7 +8,9 @@ use kube::Client;
 use tokio::sync::OnceCell;
 
 use belay_api::config::parse_duration;
-use belay_cluster::client::{self, ClientConfig, ProxyEnvironment};
+use belay_cluster::client::{self, ClientConfig, ClientError, ProxyEnvironment};
+
+use super::output::write_err;
 
 /// The `--help` heading for these flags.
 const HEADING: &str = "Cluster";
@@ -133,13 +135,26 @@ impl ConnectArgs {
         flags.concat()
     }
 
-    /// Returns the context's namespace, or `default` if the configuration cannot be loaded. A command that only reads
-    /// files must work without a kubeconfig.
-    pub(super) async fn namespace(&self) -> String {
-        match self.config().await {
-            Ok(config) => config.kube.default_namespace.clone(),
-            Err(_) => "default".to_owned(),
+    /// Returns the context's namespace. A command that only reads files must work without a usable kubeconfig, so that
+    /// gives `default`. Only a context that the user has named must exist.
+    pub(super) async fn namespace(&self) -> anyhow::Result<String> {
+        let error = match self.config().await {
+            Ok(config) => return Ok(config.kube.default_namespace.clone()),
+            Err(error) => error,
+        };
+        let context = self.context.as_deref();
+        if let Some(namespace) = ClientConfig::namespace(self.kubeconfig.as_deref(), context) {
+            return Ok(namespace);
         }
+
+        match error.downcast_ref() {
+            _ if context.is_some() => return Err(error),
+            Some(ClientError::NoCluster(_) | ClientError::NoCurrentContext { .. }) => {}
+            _ => write_err(format_args!(
+                "Belay uses the namespace default, unless you specify --namespace: {error:#}"
+            )),
+        }
+        Ok("default".to_owned())
     }
 
     async fn config(&self) -> anyhow::Result<&ClientConfig> {

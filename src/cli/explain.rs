@@ -72,8 +72,10 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
         .subject
         .resolve(args.name.as_deref(), args.namespace.as_deref())?;
     let explainer = create_explainer(&args).await?;
-    let default_namespace = args.connect.namespace().await;
-    let namespace = object.namespace.unwrap_or(&default_namespace);
+    let namespace = &match object.namespace {
+        Some(namespace) => namespace.to_owned(),
+        None => args.connect.namespace().await?,
+    };
     let name = object.name;
 
     match args.subject.kind {

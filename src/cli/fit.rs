@@ -95,7 +95,7 @@ impl FitArgs {
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
             None if checks_pending_pods => String::new(),
-            None => self.connect.namespace().await,
+            None => self.connect.namespace().await?,
         };
         let checks_one_namespace =
             checks_pending_pods && self.namespace.is_some() && !self.all_namespaces;

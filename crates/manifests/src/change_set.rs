@@ -125,9 +125,9 @@ impl ChangeSet {
         }
 
         if has_objects {
-            // The files of a chart or a kustomization can be empty, or hold any data.
+            // Helm values, and the files of a chart or a kustomization, can be empty or hold any data.
             for entry in &mut set.account.not_checked {
-                if packaged_files.contains(&entry.file) {
+                if packaged_files.contains(&entry.file) || are_helm_values(&entry.file, false) {
                     entry.is_failed_render = false;
                 }
             }

@@ -85,6 +85,22 @@ async fn flags_select_cluster_namespace_and_user() {
 }
 
 #[tokio::test]
+async fn namespace_needs_only_the_context() {
+    let dir = TempDir::new();
+    let text = kubeconfig("second").replace("server:", "certificate-authority: missing, server:");
+    let file = dir.write("kubeconfig", &text);
+    for (context, expected) in [
+        (&[][..], Some("shop")),
+        (&["--context", "first"], Some("default")),
+        (&["--context", "third"], None),
+    ] {
+        let args = parsed(&[&["--kubeconfig", file.to_str().unwrap()], context].concat()).unwrap();
+        let namespace = args.namespace().await.ok();
+        assert_eq!(namespace.as_deref(), expected, "{context:?}");
+    }
+}
+
+#[tokio::test]
 async fn kubeconfig_error_includes_remedy() {
     let dir = TempDir::new();
     let no_context = config(&dir, "first", &["--context", "third"])

@@ -250,7 +250,7 @@ async fn read_manifests(
     let namespace = match args.namespaces.first() {
         Some(first) => first.clone(),
         None if args.assume_cluster => "default".to_owned(),
-        None => args.connect.namespace().await,
+        None => args.connect.namespace().await?,
     };
     let base = read_revision(args, &args.base, &args.manifests, ignore)
         .context("--base is invalid (omit it to check the change that repairs it)")?;

@@ -37,8 +37,15 @@ impl ClientConfig {
     /// Loads `file` or the default kubeconfig, and selects `context` or the current context. Uses the pod's
     /// ServiceAccount if neither argument is set and the default kubeconfig configures no cluster.
     pub async fn load(file: Option<&Path>, context: Option<&str>) -> Result<Self, ClientError> {
-        let files = file.map_or_else(Files::from_process, |file| Files::Flag(file.to_owned()));
-        Self::from_files(&files, context, || Config::incluster().ok()).await
+        Self::from_files(&Files::new(file), context, || Config::incluster().ok()).await
+    }
+
+    /// Returns the namespace of the context that [`Self::load`] selects, even if its cluster or its user is unusable.
+    pub fn namespace(file: Option<&Path>, context: Option<&str>) -> Option<String> {
+        let files = Files::new(file);
+        let selected = select_context(&files.merge().ok()??, &files, context).ok()?;
+        let namespace = selected.namespace.filter(|namespace| !namespace.is_empty());
+        Some(namespace.unwrap_or_else(|| "default".to_owned()))
     }
 
     pub(super) async fn from_files(

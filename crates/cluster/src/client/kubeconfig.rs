@@ -11,6 +11,7 @@ use kube::config::{AuthInfo, Kubeconfig, KubeconfigError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
+use serde_saphyr::DuplicateKeyPolicy;
 
 use super::error::ClientError;
 
@@ -40,7 +41,12 @@ pub(super) enum Files {
 }
 
 impl Files {
-    pub(super) fn from_process() -> Self {
+    /// Returns the file of `--kubeconfig`, or else the files that the environment selects.
+    pub(super) fn new(flag: Option<&Path>) -> Self {
+        if let Some(file) = flag {
+            return Self::Flag(file.to_owned());
+        }
+
         let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
         let files: Vec<_> = std::env::split_paths(&listed)
             .filter(|file| !file.as_os_str().is_empty())
@@ -148,7 +154,9 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 /// Parses one kubeconfig, and resolves its relative paths against `dir`.
 pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
-    let mut config = Kubeconfig::from_yaml(&text).map_err(describe_without_content)?;
+    let mut config = Kubeconfig::from_yaml(&text)
+        .or_else(|error| parse_leniently(&text).ok_or(error))
+        .map_err(describe_without_content)?;
 
     for named in &mut config.clusters {
         if let Some(cluster) = &mut named.cluster {
@@ -168,6 +176,33 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
         api_version: None,
         ..config
     })
+}
+
+/// Parses what client-go accepts and kube does not: a repeated key, a null, and a context without a cluster. It is only
+/// the fallback, because it reads an unquoted number as a number, even in a field for text.
+fn parse_leniently(text: &str) -> Option<Kubeconfig> {
+    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
+    let mut config: Value = serde_saphyr::from_str_with_options(text, options).ok()?;
+    remove_nulls(&mut config);
+
+    let contexts = config.get_mut("contexts").and_then(Value::as_array_mut);
+    for named in contexts.into_iter().flatten() {
+        if let Some(Value::Object(context)) = named.get_mut("context") {
+            context.entry("cluster").or_insert_with(|| json!(""));
+        }
+    }
+    serde_json::from_value(config).ok()
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
 }
 
 /// Describes an error without quoting the file.

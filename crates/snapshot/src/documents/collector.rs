@@ -363,7 +363,7 @@ pub(super) struct ListReader<'a> {
     line: u64,
     /// How to read the items, if the list's `kind` specifies it.
     read_items_as: Option<ReadAs>,
-    /// The type of the next item, as the list or the item specifies it.
+    /// The type of an item without a `kind`, as the list specifies it.
     item_type: TypeMeta,
     batch: Batch,
     /// Items without a `kind`, buffered until the list's `kind` is known.
@@ -397,8 +397,10 @@ impl<'a> ListReader<'a> {
             Err(_) if matches!(self.read_items_as, Some(ReadAs::Other)) => "",
             Err(error) => return self.skip_item(error, false),
         };
-        if let Some(read_as) = self.read_items_as {
-            return self.add(item_text, read_as, line);
+        if let Some(read_as) = self.read_items_as
+            && !self.has_own_kind(item_text, read_as)
+        {
+            return self.add(item_text, &self.item_type.clone(), read_as, line);
         }
 
         let type_meta = match self.collector.type_of(item_text, self.syntax, line) {
@@ -415,11 +417,17 @@ impl<'a> ListReader<'a> {
             return self.buffer_untyped(item_text, line);
         }
 
-        self.item_type = type_meta;
-        match self.collector.read_as(&self.item_type) {
+        match self.collector.read_as(&type_meta) {
             ReadAs::List => self.read_nested_list(text, line),
-            read_as => self.add(item_text, read_as, line),
+            read_as => self.add(item_text, &type_meta, read_as, line),
         }
+    }
+
+    /// Returns whether an item of a typed list states its kind, as in the `ResourceList` of kpt. The API's lists of
+    /// cluster objects have only one kind, so their items are not parsed twice.
+    fn has_own_kind(&self, text: &str, read_as: ReadAs) -> bool {
+        !matches!(read_as, ReadAs::Object(..) | ReadAs::Related(_))
+            && type_of(text, self.syntax).is_ok_and(|type_meta| !type_meta.kind.is_empty())
     }
 
     fn buffer_untyped(&mut self, text: &str, line: u64) -> Result<(), LineError> {
@@ -444,11 +452,11 @@ impl<'a> ListReader<'a> {
         })
     }
 
-    fn add(&mut self, text: &str, read_as: ReadAs, line: u64) -> Result<(), LineError> {
+    fn add(&mut self, text: &str, type_meta: &TypeMeta, read_as: ReadAs, line: u64) -> Result<(), LineError> {
         if matches!(read_as, ReadAs::Manifest) {
             return self
                 .collector
-                .add_manifest(&self.item_type, text, self.syntax, line);
+                .add_manifest(type_meta, text, self.syntax, line);
         }
 
         self.collector.file.objects += 1;
@@ -490,10 +498,10 @@ impl<'a> ListReader<'a> {
         let read_items_as = type_meta
             .items()
             .map(|items| self.collector.read_as(&items));
-        self.item_type = type_meta.items().unwrap_or_default();
+        let item_type = type_meta.items().unwrap_or_default();
         for (line, text) in std::mem::take(&mut self.untyped) {
             match read_items_as.or_else(|| self.collector.infer(&text, self.syntax)) {
-                Some(read_as) => self.add(&text, read_as, line)?,
+                Some(read_as) => self.add(&text, &item_type, read_as, line)?,
                 // Only a `List` must consist of objects. Any other array can be unrelated data.
                 None if type_meta.kind == "List" && !self.collector.reads_manifests() => {
                     let cause = Cause::Malformed("item has no `kind`".to_owned());

@@ -247,6 +247,16 @@ fn typed_list_sets_kind_of_its_items() {
 }
 
 #[test]
+fn item_keeps_its_kind_in_the_list_of_a_function() {
+    let list = "apiVersion: config.kubernetes.io/v1\nkind: ResourceList\n";
+    let items = "items:\n- apiVersion: v1\n  kind: Node\n  metadata:\n    name: node-a\n";
+    for text in [format!("{list}{items}"), format!("{items}{list}")] {
+        let (objects, _) = read_bytes("nodes.yaml", text.as_bytes()).unwrap();
+        assert_eq!(names(&objects), ["Node node-a"], "{text}");
+    }
+}
+
+#[test]
 fn empty_list_records_its_kind() {
     for text in [
         r#"{"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": []}"#,

@@ -47,6 +47,11 @@ fn allow_partial_accepts_the_input_of_a_render_but_not_an_empty_result() {
             is_accepted: true,
         },
         Case {
+            files: &[("app/staging/values.yaml", "")],
+            sources: "-f app",
+            is_accepted: true,
+        },
+        Case {
             files: &[KUSTOMIZATION, ("app/overlay/patch.yaml", "")],
             sources: "-f app",
             is_accepted: true,

@@ -19,6 +19,21 @@ fn content_in_place_of_a_path_is_not_quoted() {
 }
 
 #[test]
+fn entry_that_kubectl_accepts_is_read() {
+    let table = [
+        "contexts: [{name: draft, context: {namespace: billing}}]",
+        "contexts: [{name: draft, context: {cluster: null}}]",
+        "users: [{name: me, user: {auth-provider: {name: oidc, config: null}}}]",
+        "users: [{name: me, user: {token: a, token: b}}]",
+    ];
+    for entry in table {
+        let text = format!("current-context: prod\n{entry}\n");
+        let config = parse(text.as_bytes(), Path::new("/")).expect(entry);
+        assert_eq!(config.current_context.as_deref(), Some("prod"), "{entry}");
+    }
+}
+
+#[test]
 fn endless_file_is_rejected() {
     let error = Files::Flag("/dev/zero".into())
         .merge()
