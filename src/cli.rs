@@ -83,8 +83,8 @@ enum Command {
     Forecast(forecast::ForecastArgs),
     /// Drain nodes, and start replacements before evictions that would cause downtime.
     ///
-    /// Shows the forecast and asks before it changes anything. It never deletes a pod directly, and never bypasses a
-    /// PodDisruptionBudget. Belay does not have to be installed.
+    /// Shows the forecast and asks before it changes anything. Without --override-budget, it never deletes a pod directly,
+    /// and never bypasses a PodDisruptionBudget. Belay does not have to be installed.
     ///
     /// Requires the permissions in docs/examples/drain-role.yaml.
     #[command(after_help = drain::HELP)]

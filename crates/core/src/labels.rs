@@ -125,6 +125,9 @@ pub const AKS_PRIORITY: &str = "kubernetes.azure.com/scalesetpriority";
 /// The CloudNativePG Cluster that an object belongs to.
 pub const CNPG_CLUSTER: &str = "cnpg.io/cluster";
 
+/// The instance of CloudNativePG that a pod or a claim belongs to.
+pub const CNPG_INSTANCE_NAME: &str = "cnpg.io/instanceName";
+
 /// Whether a CloudNativePG pod is an `instance` or a `pooler`.
 pub const CNPG_POD_ROLE: &str = "cnpg.io/podRole";
 

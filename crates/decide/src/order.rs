@@ -346,9 +346,12 @@ impl<'a> WorkloadCounts<'a> {
             return true;
         }
 
-        let lacks_primary = pod.is_primary || self.workload.primary == Some(Primary::Missing);
         let has_standby = self.recovery.ready + self.recovery.missing > 0;
-        lacks_primary && has_standby && !self.recovery.is_stalled
+        self.lacks_other_primary(pod) && has_standby && !self.recovery.is_stalled
+    }
+
+    fn lacks_other_primary(&self, pod: &Pod) -> bool {
+        pod.is_primary || self.workload.primary == Some(Primary::Missing)
     }
 
     /// Returns the worst harm of losing a ready pod now, and the consent that accepts it.
@@ -363,7 +366,7 @@ impl<'a> WorkloadCounts<'a> {
 
         if rules.needs_ready_pod && self.loses_last_pod(rules) {
             Some((EvictionHarm::NoReadyPod, AcceptedHarm::Outage))
-        } else if pod.is_primary {
+        } else if self.lacks_other_primary(pod) {
             Some((EvictionHarm::NoPrimary, AcceptedHarm::Outage))
         } else if self.loses_majority(rules) {
             Some((EvictionHarm::NoMajority, AcceptedHarm::LostMajority))

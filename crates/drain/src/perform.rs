@@ -89,7 +89,9 @@ impl Performer<'_> {
                 Reply::Written
             }
             Request::Delete(pod) => {
-                api::delete(client, &pod, self.options.query.grace_period_seconds).await?;
+                // With 0, the pod's object would disappear while its containers still run.
+                let grace_period = self.options.query.grace_period_seconds;
+                api::delete(client, &pod, grace_period.map(|seconds| seconds.max(1))).await?;
                 Reply::Written
             }
             Request::PrePull { name, request } => {

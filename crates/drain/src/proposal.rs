@@ -177,7 +177,10 @@ impl Proposal {
         Box::pin(proposal.omit_nodes(forecast)).await?;
         proposal.check_names(cron_jobs)?;
         proposal.warn_about_open_budgets();
-        Box::pin(proposal.find_override_hints(forecast)).await?;
+        if let Err(error) = Box::pin(proposal.find_override_hints(forecast)).await {
+            let warning = format!("cannot check whether --override-budget would help: {error:#}");
+            proposal.plan.warnings.push(warning);
+        }
 
         let finished_by_others =
             progress::finished_by_other_commands(&nodes, &proposal.options.digest(), now);
@@ -373,20 +376,21 @@ impl Proposal {
             "--skip-handover {unknown} matches no Deployment; pass its NAMESPACE/NAME"
         );
 
-        let is_unknown = |text: &&String| {
-            !plan
-                .workloads
-                .iter()
-                .any(|workload| workload.is_named(text))
-        };
-        let unknown = list_at_most(
-            self.options.consent.overridden.iter().filter(is_unknown),
-            10,
-        );
-        ensure!(
-            unknown.is_empty(),
-            "--override-budget {unknown} matches no workload that has pods; pass the NAMESPACE/NAME of the workload, and not that of its budget"
-        );
+        for text in &self.options.consent.overridden {
+            let workloads = plan.workloads.iter();
+            let named: Vec<_> = workloads
+                .filter(|workload| workload.is_named(text))
+                .collect();
+            ensure!(
+                !named.is_empty(),
+                "--override-budget {text} matches no workload that has pods; pass the NAMESPACE/NAME of the workload, and not that of its budget"
+            );
+            ensure!(
+                named.len() == 1,
+                "--override-budget {text} matches {}; pass one of them with its kind",
+                list_at_most(named, 10)
+            );
+        }
 
         let with_findings = plan
             .forecast

@@ -57,6 +57,8 @@ impl fmt::Display for Stopped {
     /// Writes each sentence on its own line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cause = self.stop.to_string();
+        // It can end with a sentence of the API server.
+        let cause = cause.strip_suffix('.').unwrap_or(&cause);
         writeln!(f, "The drain stopped: {}.", cause.replace(". ", ".\n  "))?;
         match self.stop {
             Stop::Refused(_) => f.write_str("Nothing was changed."),

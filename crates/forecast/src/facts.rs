@@ -129,6 +129,8 @@ pub struct Workload {
     pub injectors: Vec<String>,
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
+    /// How many of an operator's instances have a claim. That includes an instance whose pod is missing.
+    pub instances_with_claims: usize,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     /// Never set for a workload that [keeps data](Self::keeps_data).
     pub opt_in: Option<HandoverFacts>,

@@ -154,12 +154,12 @@ pub(crate) fn separated_from_disk(claim: &str) -> String {
 pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
     match copy {
         OnlyCopy::EmptyDir { volume } => format!(
-            "The database has one replica, and its data directory is on the emptyDir volume {volume}. The whole database \
-             is deleted with the pod."
+            "The database's data directory is on the temporary volume {volume}, and no replica is known to have a copy. \
+             The whole database is deleted with the pod."
         ),
         OnlyCopy::DeletedClaim { claim, .. } => format!(
-            "PersistentVolumeClaim {claim} is being deleted, and only the running pod preserves it. Its volume is \
-             deleted once the pod is gone."
+            "PersistentVolumeClaim {claim} is being deleted, and only the pods that use it preserve it. Its volume is \
+             deleted once they are gone."
         ),
     }
 }

@@ -148,12 +148,42 @@ pub struct PersistentVolumeSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub aws_elastic_block_store: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
+    pub azure_disk: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cinder: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gce_persistent_disk: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub vsphere_volume: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub local: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_path: Option<OpaqueVolumeSource>,
     /// The PersistentVolumeClaim that the volume is bound to, or is reserved for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub claim_ref: Option<ClaimRef>,
+}
+
+impl PersistentVolumeSpec {
+    /// Returns whether the volume is a cloud's disk that was created without CSI.
+    pub fn is_in_tree_disk(&self) -> bool {
+        self.aws_elastic_block_store.is_some()
+            || self.azure_disk.is_some()
+            || self.cinder.is_some()
+            || self.gce_persistent_disk.is_some()
+            || self.vsphere_volume.is_some()
+    }
+
+    /// Returns the value of each `In` expression of the node affinity that has only one. If that is the name of a node,
+    /// the volume is local to it.
+    pub fn required_values(&self) -> impl Iterator<Item = &String> {
+        let selector = self.node_affinity.required.iter();
+        selector
+            .flat_map(|selector| &selector.node_selector_terms)
+            .flat_map(|term| term.match_expressions.iter().chain(&term.match_fields))
+            .filter(|expression| expression.operator == "In" && expression.values.len() == 1)
+            .flat_map(|expression| &expression.values)
+    }
 }
 
 /// `nodeAffinity` of a PersistentVolume.

@@ -44,9 +44,9 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
         ("forecast" | "plan" | "snapshot" | "template", _) if is_file => {
             Some("to read a dump, use '--from <PATH>'")
         }
-        ("drain", "--disable-eviction") => {
-            Some("to pass one budget that can never open, use '--override-budget <NAMESPACE/NAME>'")
-        }
+        ("drain", "--disable-eviction") => Some(
+            "to override one budget that can never open, use '--override-budget <NAMESPACE/NAME>'",
+        ),
         ("drain", "--delete-local-data") => {
             Some("omit this flag, because Belay always evicts pods with emptyDir volumes")
         }

@@ -65,6 +65,21 @@ fn recovery(harm: EvictionHarm) -> Step {
 }
 
 #[test]
+fn instance_leaves_during_a_stalled_switchover_only_with_consent() {
+    let switching = Workload {
+        primary: Some(Primary::Missing),
+        ..workload(2, 1, 0)
+    };
+    for (workload, expected) in [
+        (accepted(switching), Step::Wait(PodWait::Switchover)),
+        (stalled(switching), recovery(EvictionHarm::NoPrimary)),
+        (stalled(accepted(switching)), Step::Evict),
+    ] {
+        assert_eq!(next_steps(&[PLAIN], &[workload]), [expected]);
+    }
+}
+
+#[test]
 fn last_ready_pod_leaves_only_with_a_handover_or_consent() {
     let alone = workload(0, 0, 0);
     let spread = workload(0, 1, 0);

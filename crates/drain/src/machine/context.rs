@@ -58,8 +58,6 @@ pub(super) struct Context<'a> {
     pub(super) has_written: bool,
     /// The UIDs of the pods whose eviction can have taken effect, although the cache may not show it yet.
     pub(super) evicted: BTreeSet<String>,
-    /// When the run last sent a deletion for `--override-budget`, or got its response.
-    pub(super) deleted_at: Timestamp,
     /// The latest of the events `Detached` and `Returned`, by the pod's UID.
     pod_events: BTreeMap<String, EventKind>,
     /// Whether admission lets the user detach the pods of each Deployment that was tried.
@@ -160,7 +158,6 @@ impl<'a> Context<'a> {
             marks: BTreeMap::new(),
             has_written: false,
             evicted: BTreeSet::new(),
-            deleted_at: now,
             pod_events: BTreeMap::new(),
             detachable: BTreeMap::new(),
             rejected_at: now,

@@ -103,7 +103,6 @@ impl Evictions {
 
     fn send(&mut self, cx: &mut Context<'_>, pod: &Rc<Pod>, is_deletion: bool) {
         let request = if is_deletion {
-            cx.deleted_at = cx.now;
             Request::Delete(pod.view.object())
         } else {
             Request::Evict(pod.view.object())
@@ -126,8 +125,10 @@ impl Evictions {
             };
 
             let result = response.result.clone();
-            if is_deletion {
-                cx.deleted_at = cx.now;
+            let is_unknown =
+                matches!(&result, Err(failure) if failure.kind == ErrorKind::Unavailable);
+            if is_deletion && (result.is_ok() || is_unknown) {
+                overrides::add_to_summary(cx, &pod);
             }
             match result {
                 Ok(_) if is_deletion => {

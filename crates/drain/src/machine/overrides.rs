@@ -1,7 +1,7 @@
 //! Decides whether `--override-budget` lets the run delete a pod whose eviction its budgets have just denied.
 
 use belay_core::wording::list_at_most;
-use belay_forecast::{NodeSelection, Progress};
+use belay_forecast::{NodeSelection, Progress, Severity};
 use belay_inspect::drain_plan::DrainQuery;
 use jiff::SignedDuration;
 
@@ -19,7 +19,12 @@ const FORECAST_MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
 /// Returns whether a current forecast permits the deletion. Until there is one, the run repeats the eviction.
 pub(super) fn may_delete(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
     let overrides = &cx.proposal.plan.forecast.handovers.overrides;
-    if !overrides.budgets.contains_key(&pod.workload) {
+    let Some(budgets) = overrides.budgets.get(&pod.workload) else {
+        return Ok(false);
+    };
+
+    // Each removal can use up an overlapping budget that is open, and the API server does not check that for a deletion.
+    if budgets.len() > 1 && cx.requests.has_removal_in_flight() {
         return Ok(false);
     }
 
@@ -34,32 +39,36 @@ pub(super) fn may_delete(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
             ..cx.options.query.clone()
         },
     };
-    // Each deletion uses up an overlapping budget that is open, and the API server does not check that.
-    cx.read(request.clone(), Freshness::Since(cx.deleted_at))?;
+    cx.read(request.clone(), Freshness::Since(cx.requests.removed_at))?;
     let Reply::Plan(plan) = &*cx.read(request, Freshness::Within(FORECAST_MAX_AGE))? else {
         return Err(Pause::wrong_reply());
     };
-    Ok(plan
-        .forecast
-        .handovers
-        .overrides
-        .deletable_pods
-        .contains(&pod.name()))
+
+    // The budget is the last guard of data that has become the only copy since the node started.
+    let obstacles = cx.options.consent.obstacles(&plan.forecast);
+    let loses_data = obstacles
+        .iter()
+        .any(|finding| finding.workload == pod.workload && finding.severity == Severity::DataLoss);
+    let deletable_pods = &plan.forecast.handovers.overrides.deletable_pods;
+    Ok(!loses_data && deletable_pods.contains(&pod.name()))
 }
 
-/// Emits the event for a deletion, and adds the budgets to the summary.
+/// Emits the event for a deletion.
 pub(super) fn report_deletion(cx: &mut Context<'_>, node: &str, pod: &Pod) {
     let overrides = &cx.proposal.plan.forecast.handovers.overrides;
     let budgets = overrides.budgets.get(&pod.workload).into_iter().flatten();
 
-    let message = format!(
-        "despite PodDisruptionBudget {}",
-        list_at_most(budgets.clone(), 10)
-    );
+    let message = format!("despite PodDisruptionBudget {}", list_at_most(budgets, 10));
     cx.events.push(Event {
         pod: Some(pod.name()),
         ..Event::new(EventKind::Deleted, Some(node)).with(message)
     });
+}
+
+/// Adds the budgets of a pod to the summary. A deletion without a response counts, because it can have taken effect.
+pub(super) fn add_to_summary(cx: &mut Context<'_>, pod: &Pod) {
+    let overrides = &cx.proposal.plan.forecast.handovers.overrides;
+    let budgets = overrides.budgets.get(&pod.workload).into_iter().flatten();
     cx.summary
         .overridden_budgets
         .extend(budgets.map(|budget| OverriddenBudget {

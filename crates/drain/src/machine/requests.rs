@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::pause::{Flow, Pause};
 use crate::protocol::{
-    Action, CommandFlag, PrePullRequest, Reply, Request, RequestError, RequestId,
+    Action, CommandFlag, ErrorKind, PrePullRequest, Reply, Request, RequestError, RequestId,
 };
 
 pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
@@ -83,6 +83,10 @@ impl Subject {
     }
 }
 
+fn is_removal(request: &Request) -> bool {
+    matches!(request, Request::Evict(_) | Request::Delete(_))
+}
+
 /// Which response is good enough.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Freshness {
@@ -134,6 +138,8 @@ pub(super) struct Requests {
     /// Each request in flight, and when it was sent.
     in_flight: BTreeMap<RequestId, (Request, Timestamp)>,
     sent: u64,
+    /// When the last response arrived to an eviction or a deletion that can have taken effect.
+    pub(super) removed_at: Timestamp,
     actions: Vec<Action>,
 }
 
@@ -172,6 +178,11 @@ impl Requests {
         now: Timestamp,
     ) -> Option<(Request, Response)> {
         let (request, sent_at) = self.in_flight.remove(&id)?;
+        let is_refused = matches!(&result, Err(error) if error.kind != ErrorKind::Unavailable);
+        if is_removal(&request) && !is_refused {
+            self.removed_at = now;
+        }
+
         let response = Response {
             sent_at,
             received_at: now,
@@ -191,6 +202,11 @@ impl Requests {
         self.exchanges
             .get(subject)
             .is_some_and(|exchange| exchange.in_flight.is_some())
+    }
+
+    pub(super) fn has_removal_in_flight(&self) -> bool {
+        let mut requests = self.in_flight.values();
+        requests.any(|(request, _)| is_removal(request))
     }
 
     /// Returns the response to the subject's last request, unless that is still in flight.

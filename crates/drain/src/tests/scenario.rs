@@ -190,6 +190,8 @@ pub(super) enum Fault {
         workload: Name,
         is_broken: bool,
     },
+    /// The workload's PersistentVolumeClaim is deleted, but remains while a pod uses it.
+    DeleteClaim(Name),
     CloseBudget {
         workload: Name,
         seconds: Seconds,

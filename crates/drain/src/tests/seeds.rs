@@ -36,6 +36,7 @@ const RARE_SEEDS: &[u64] = &[
     707_442, // A workload has recovered only between a scale-down and a scale-up.
     716_997, // Another run has the last node when its record is due.
     803_108, // A run continues while a standby is starting.
+    816_032, // A switchover starts after the wait for it has stalled.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -64,7 +64,7 @@ impl Inventory<'_> {
         let object = &self.budget(budget).object;
         match object.operator() {
             Some(Operator::CloudNativePg | Operator::ZalandoPostgres) => {
-                !self.is_single_instance(pod)
+                !self.is_single_instance(pod) || self.workload_of(pod).instances_with_claims > 1
             }
             Some(_) => true,
             None => !object.metadata.owner_references.is_empty(),

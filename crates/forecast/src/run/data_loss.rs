@@ -1,6 +1,6 @@
 //! Decides which data a removal destroys.
 
-use belay_simulate::drain::{NodeIndex, PodIndex};
+use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use super::Run;
 use super::health::Cause;
@@ -24,7 +24,7 @@ impl Run<'_> {
         let is_real = cause != Cause::Assumed;
 
         let only_copy = facts.only_copy.as_ref().filter(|copy| match copy {
-            OnlyCopy::EmptyDir { .. } => is_real && inventory.is_single_instance(pod),
+            OnlyCopy::EmptyDir { .. } => is_real && !self.may_have_copy(pod),
             OnlyCopy::DeletedClaim { .. } => is_real,
         });
         if let Some(copy) = only_copy {
@@ -47,6 +47,19 @@ impl Run<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Returns whether another replica is assumed to have a database's data. A Pending one has none. A budget that must
+    /// be overridden suggests that the replicas do not replicate.
+    fn may_have_copy(&self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let has_started = |other: &PodIndex| *other != pod && !inventory.pod(*other).is_pending;
+        let members = inventory.members(inventory.pod(pod).workload);
+        let is_overridden = |budget: &BudgetIndex| inventory.is_overridden(pod, *budget);
+
+        !inventory.is_single_instance(pod)
+            && (inventory.pod(pod).is_pending || members.iter().any(has_started))
+            && !inventory.budgets.of(pod).iter().any(is_overridden)
     }
 
     /// Reports a local volume that no drained pod uses, because the client erases its node.

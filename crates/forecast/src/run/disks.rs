@@ -41,8 +41,7 @@ impl<'a> Run<'a> {
             .find(|user| self.replica(user.pod).stage == stage);
         if let Some(neighbor) = neighbor
             && !is_only_choice
-            && !model.has_required_affinity(pod)
-            && !model.has_required_affinity(neighbor.pod)
+            && !model.keeps_together(pod, neighbor.pod)
         {
             self.report_shared_disk(pod, neighbor.claim, false);
         }

@@ -1,12 +1,12 @@
 //! Determines where the data of each pod is, and which workloads would share a volume that only one node can mount.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_cluster::project::{self, VolumeClaim};
 use belay_cluster::watch::subset::ClaimSubset;
-use belay_core::labels::APP_COMPONENT;
+use belay_core::labels::{APP_COMPONENT, CNPG_CLUSTER, CNPG_INSTANCE_NAME};
 use belay_forecast::{Facts, OnlyCopy, Storage, Workload};
-use belay_objects::{Object, Pod};
+use belay_objects::{Meta, Object, Pod};
 
 use super::indexes::{PodIndex, WorkloadIndex};
 
@@ -19,6 +19,8 @@ struct BoundClaim {
 
 struct Volume {
     is_local: bool,
+    /// The values that its node affinity requires. A CSI driver's local volume has its node's name among them.
+    required_values: Vec<String>,
     /// Empty in an old snapshot.
     reclaim_policy: String,
 }
@@ -30,6 +32,7 @@ const SECONDARY_COMPONENTS: [&str; 6] =
 /// A pod with a claim or a `hostPath` volume.
 struct PodWithStorage {
     pod: PodIndex,
+    node: String,
     claims: Vec<String>,
     has_host_path: bool,
 }
@@ -44,6 +47,8 @@ pub(super) struct Claims {
     /// The claims that every replica would mount.
     shared: BTreeMap<WorkloadIndex, Vec<String>>,
     pods: Vec<PodWithStorage>,
+    /// The instances of CloudNativePG that have a claim, by the namespace and the name of their Cluster.
+    instances: HashMap<(String, String), HashSet<String>>,
 }
 
 impl Claims {
@@ -59,16 +64,28 @@ impl Claims {
                     .entry(claim.metadata.namespace.clone())
                     .or_default()
                     .insert(claim.metadata.name.clone(), bound);
+                self.add_instance(&claim.metadata);
             }
             Object::PersistentVolume(volume) => {
                 let spec = &volume.spec;
                 let known = Volume {
                     is_local: spec.local.is_some() || spec.host_path.is_some(),
+                    required_values: spec.required_values().cloned().collect(),
                     reclaim_policy: spec.persistent_volume_reclaim_policy.clone(),
                 };
                 self.volumes.insert(volume.metadata.name.clone(), known);
             }
             _ => {}
+        }
+    }
+
+    fn add_instance(&mut self, claim: &Meta) {
+        if let Some(cluster) = claim.label(CNPG_CLUSTER)
+            && let Some(instance) = claim.label(CNPG_INSTANCE_NAME)
+        {
+            let key = (claim.namespace.clone(), cluster.to_owned());
+            let instances = self.instances.entry(key).or_default();
+            instances.insert(instance.to_owned());
         }
     }
 
@@ -98,6 +115,7 @@ impl Claims {
         if has_host_path || !names.is_empty() {
             self.pods.push(PodWithStorage {
                 pod: index,
+                node: pod.spec.node_name.clone(),
                 claims: names,
                 has_host_path,
             });
@@ -118,7 +136,7 @@ impl Claims {
             .map(|bound| bound.volume.as_str())
     }
 
-    /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`], and finds the deleted claims.
+    /// Sets the facts about the claims of each workload and each pod.
     pub(super) fn apply(&self, facts: &mut Facts) {
         for (workload_index, names) in &self.shared {
             let workload = &mut facts.workloads[workload_index.0];
@@ -127,35 +145,52 @@ impl Claims {
                     .is_some_and(|claim| claim.is_exclusive)
             };
             workload.exclusive_claim = names.iter().find(is_exclusive).cloned();
+
+            let key = (workload.namespace.clone(), workload.name.clone());
+            workload.instances_with_claims = self.instances.get(&key).map_or(0, HashSet::len);
+        }
+
+        let mut user_counts: HashMap<(&str, &str), usize> = HashMap::new();
+        for user in &self.pods {
+            let namespace = &facts.workloads[facts.pods[user.pod.0].workload].namespace;
+            for name in &user.claims {
+                *user_counts.entry((namespace, name)).or_default() += 1;
+            }
         }
 
         for user in &self.pods {
             let pod = &mut facts.pods[user.pod.0];
             let namespace = &facts.workloads[pod.workload].namespace;
-            let of_claims = user.claims.iter().map(|name| self.storage(namespace, name));
+            let of_claims = user
+                .claims
+                .iter()
+                .map(|name| self.storage(namespace, name, &user.node));
             let of_host_path = user.has_host_path.then_some(Storage::HostPath);
             pod.storage = of_claims.chain(of_host_path).max().unwrap_or_default();
 
             let mut claims = user.claims.iter();
-            let deleted = claims.find_map(|name| self.deleted_claim(namespace, name));
+            let deleted = claims.find_map(|name| {
+                let is_only_user = user_counts.get(&(namespace, name)) == Some(&1);
+                self.deleted_claim(namespace, name, is_only_user)
+            });
             pod.only_copy = deleted.or(pod.only_copy.take());
         }
     }
 
     /// Returns where a claim's data is. A claim or volume that is not in the input is treated as shared.
-    fn storage(&self, namespace: &str, name: &str) -> Storage {
+    fn storage(&self, namespace: &str, name: &str, node: &String) -> Storage {
         let volume = self
             .find(namespace, name)
             .and_then(|bound| self.volumes.get(&bound.volume));
-        if volume.is_some_and(|volume| volume.is_local) {
+        if volume.is_some_and(|volume| volume.is_local || volume.required_values.contains(node)) {
             Storage::Local
         } else {
             Storage::Shared
         }
     }
 
-    /// Describes a claim that is being deleted, unless its volume outlasts it.
-    fn deleted_claim(&self, namespace: &str, name: &str) -> Option<OnlyCopy> {
+    /// Describes a claim that is being deleted, unless its volume outlasts it. It remains until its last user is gone.
+    fn deleted_claim(&self, namespace: &str, name: &str, is_only_user: bool) -> Option<OnlyCopy> {
         let bound = self
             .find(namespace, name)
             .filter(|bound| bound.is_deleted)?;
@@ -166,13 +201,13 @@ impl Claims {
         let has_data = !bound.volume.is_empty();
         (has_data && policy != "Retain").then(|| OnlyCopy::DeletedClaim {
             claim: name.to_owned(),
-            is_certain: !policy.is_empty(),
+            is_certain: is_only_user && !policy.is_empty(),
         })
     }
 }
 
-/// Describes the `emptyDir` volume with a database's data directory. The database of a task, such as a CI job, is
-/// temporary anyway.
+/// Describes the `emptyDir` or ephemeral volume with a database's data directory. The database of a task, such as a CI
+/// job, is temporary anyway.
 pub(super) fn database_on_empty_dir(pod: &Pod) -> Option<OnlyCopy> {
     let component = pod.metadata.label(APP_COMPONENT);
     if pod.runs_to_completion() || component.is_some_and(|it| SECONDARY_COMPONENTS.contains(&it)) {
@@ -181,7 +216,9 @@ pub(super) fn database_on_empty_dir(pod: &Pod) -> Option<OnlyCopy> {
 
     let has_data = |name: &String| pod.spec.containers.iter().any(|it| it.data_volume == *name);
     let mut volumes = pod.spec.volumes.iter();
-    let volume = volumes.find(|volume| volume.empty_dir.is_some() && has_data(&volume.name))?;
+    let volume = volumes.find(|volume| {
+        (volume.empty_dir.is_some() || volume.ephemeral.is_some()) && has_data(&volume.name)
+    })?;
     Some(OnlyCopy::EmptyDir {
         volume: volume.name.clone(),
     })

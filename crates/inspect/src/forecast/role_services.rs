@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::POD_INDEX;
+use belay_decide::standby::STANDBY_LABEL;
 use belay_forecast::{Facts, RoleService, WorkloadId};
 use belay_objects::{Pod, ServiceRef};
 
@@ -16,7 +17,8 @@ struct Backends {
     workloads: BTreeSet<WorkloadIndex>,
     pods: usize,
     has_ready_pod: bool,
-    selects_one_name: bool,
+    /// It selects particular replicas, which have no special role: one by its name, or a half of Belay's webhook.
+    selects_replicas: bool,
 }
 
 #[derive(Default)]
@@ -41,10 +43,9 @@ impl RoleServices {
             backends.workloads.insert(workload);
             backends.pods += 1;
             backends.has_ready_pod |= pod.status.is_ready();
-            backends.selects_one_name |= service
-                .selector
-                .iter()
-                .any(|(key, value)| key == POD_INDEX || *value == pod.metadata.name);
+            backends.selects_replicas |= service.selector.iter().any(|(key, value)| {
+                key == POD_INDEX || key == STANDBY_LABEL || *value == pod.metadata.name
+            });
         }
     }
 
@@ -55,7 +56,7 @@ impl RoleServices {
                 continue;
             };
             let is_subset = self.pod_counts.get(&workload) > Some(&backends.pods);
-            if is_subset && backends.has_ready_pod && !backends.selects_one_name {
+            if is_subset && backends.has_ready_pod && !backends.selects_replicas {
                 facts.role_services.push(RoleService {
                     service: WorkloadId::new("Service", &name.namespace, &name.name),
                     workload: facts.workloads[workload.0].id(),

@@ -28,6 +28,7 @@ const DATABASES: [Database; 3] = [
         ],
         directories: &[
             "/var/lib/postgresql/data",
+            "/var/lib/postgresql/18/docker",
             "/var/lib/pgsql/data",
             "/bitnami/postgresql/data",
         ],
@@ -42,7 +43,7 @@ const DATABASES: [Database; 3] = [
     },
     Database {
         servers: &["mongo", "mongodb"],
-        directories: &["/data/db", "/bitnami/mongodb/data"],
+        directories: &["/data/db", "/var/lib/mongodb/data", "/bitnami/mongodb/data"],
     },
 ];
 
@@ -66,8 +67,9 @@ pub(super) fn volume<'a>(
         .iter()
         .find(|database| database.servers.contains(&server))?;
     let directories = match &pgdata {
-        Some(directory) => std::slice::from_ref(directory),
-        None => database.directories,
+        // Charts build the value from other variables, and usually mount the default directory.
+        Some(directory) if !directory.contains("$(") => std::slice::from_ref(directory),
+        _ => database.directories,
     };
 
     let has_data = |mount: &&Mount| {

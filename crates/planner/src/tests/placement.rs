@@ -282,8 +282,18 @@ fn drained_pod_with_local_volume_blocks_no_other_node() {
 
 #[test]
 fn pods_that_share_a_disk_are_not_separated() {
-    let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
-    for (access_mode, expected) in [("ReadWriteMany", &["n1"][..]), ("ReadWriteOnce", &[])] {
+    for (access_mode, topology_key, expected) in [
+        ("ReadWriteMany", None, &["n1"][..]),
+        ("ReadWriteOnce", None, &[]),
+        ("ReadWriteOnce", Some("kubernetes.io/os"), &[]),
+        ("ReadWriteOnce", Some("kubernetes.io/hostname"), &["n1"]),
+    ] {
+        let terms = topology_key.map(
+            |key| json!({"topologyKey": key, "labelSelector": {"matchLabels": {"uses": "data"}}}),
+        );
+        let disk = json!({"metadata": {"labels": {"uses": "data"}}, "spec": {
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+            "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms.as_slice()}}}});
         let keep = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
         let scene = two_nodes(&disk, &keep)
             .pod("scanner-1", "n1", "500m", &disk)
@@ -294,7 +304,7 @@ fn pods_that_share_a_disk_are_not_separated() {
         assert_eq!(
             nodes(&scene.plan(&PlanOptions::default())),
             expected,
-            "{access_mode}"
+            "{access_mode} {topology_key:?}"
         );
     }
 }

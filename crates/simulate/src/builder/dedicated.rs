@@ -7,7 +7,6 @@ use belay_core::annotations::SafeToEvict;
 use belay_core::eviction::Controller;
 use belay_core::labels::OS;
 use belay_core::managers::is_system_namespace;
-use belay_objects::NodeSelector;
 
 use super::Builder;
 use crate::ids::{IdVec, NodeId, PodId};
@@ -52,10 +51,14 @@ impl Builder {
         for (name, volume) in &self.storage.volumes {
             if volume.status.phase == "Bound"
                 && let Some(claim) = &volume.spec.claim_ref
-                && let Some(selector) = &volume.spec.node_affinity.required
                 && !in_use.contains(&(&*claim.namespace, &*claim.name))
             {
-                found.extend(single_values(selector).map(|value| (value.clone(), name.clone())));
+                found.extend(
+                    volume
+                        .spec
+                        .required_values()
+                        .map(|value| (value.clone(), name.clone())),
+                );
             }
         }
 
@@ -63,16 +66,6 @@ impl Builder {
         found.sort_unstable();
         found.into_iter().collect()
     }
-}
-
-/// Returns the value of each `In` expression that has only one.
-fn single_values(selector: &NodeSelector) -> impl Iterator<Item = &String> {
-    selector
-        .node_selector_terms
-        .iter()
-        .flat_map(|term| term.match_expressions.iter().chain(&term.match_fields))
-        .filter(|expression| expression.operator == "In" && expression.values.len() == 1)
-        .flat_map(|expression| &expression.values)
 }
 
 impl Cluster {

@@ -204,6 +204,11 @@ impl DrainModel {
         volume.map(String::as_str)
     }
 
+    /// Returns whether a required pod affinity puts the pods on one node.
+    pub fn keeps_together(&self, pod: PodIndex, other: PodIndex) -> bool {
+        self.cluster.keeps_together(pod.id(), other.id())
+    }
+
     pub fn has_required_affinity(&self, pod: PodIndex) -> bool {
         let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
         !shape.affinity.is_empty()

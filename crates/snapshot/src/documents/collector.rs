@@ -452,7 +452,13 @@ impl<'a> ListReader<'a> {
         })
     }
 
-    fn add(&mut self, text: &str, type_meta: &TypeMeta, read_as: ReadAs, line: u64) -> Result<(), LineError> {
+    fn add(
+        &mut self,
+        text: &str,
+        type_meta: &TypeMeta,
+        read_as: ReadAs,
+        line: u64,
+    ) -> Result<(), LineError> {
         if matches!(read_as, ReadAs::Manifest) {
             return self
                 .collector

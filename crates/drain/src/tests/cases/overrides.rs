@@ -95,6 +95,24 @@ fn flag_accepts_nothing_but_the_restart() {
 }
 
 #[test]
+fn budget_is_not_overridden_once_that_would_lose_data() {
+    let database = Workload {
+        has_volume: true,
+        ..database("n1").min_available(1)
+    };
+    check(&[Case {
+        name: "the claim is deleted during the drain",
+        workloads: vec![database],
+        flags: flags("shop/db"),
+        incidents: vec![Fault::DeleteClaim("db").at("n1 Cordoned")],
+        exit_codes: &[5],
+        lines: &["forecast for shop/db-0"],
+        absent: &[DELETED],
+        ..Case::default()
+    }]);
+}
+
+#[test]
 fn budget_that_can_open_is_respected() {
     let waits = |name, workloads, flags, incident| Case {
         name,

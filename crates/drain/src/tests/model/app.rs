@@ -164,7 +164,7 @@ impl App {
             app.render_webhook();
         }
         if app.workload.has_volume {
-            app.render_volume();
+            app.render_volume(None);
         }
         app
     }
@@ -385,10 +385,11 @@ impl App {
         );
     }
 
-    fn render_volume(&mut self) {
+    pub(crate) fn render_volume(&mut self, deleted_at: Option<Seconds>) {
         let name = self.workload.name;
         let mut claim = self.object(json!({"accessModes": ["ReadWriteOnce"], "volumeName": name}));
         claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
+        claim["metadata"]["deletionTimestamp"] = json!(deleted_at.map(timestamp));
         claim["status"] = json!({"phase": "Bound"});
         self.store("PersistentVolumeClaim", &claim);
 

@@ -93,6 +93,7 @@ impl Simulation {
                 workload,
                 is_broken,
             } => model.app_mut(workload).add_revision(is_broken),
+            Fault::DeleteClaim(workload) => model.app_mut(workload).render_volume(Some(now)),
             Fault::CloseBudget { workload, seconds } => {
                 model.app_mut(workload).budget_closed_until = now + seconds;
             }

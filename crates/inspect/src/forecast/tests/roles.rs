@@ -4,6 +4,7 @@ use belay_forecast::FindingReason::{self, *};
 use belay_forecast::NodeSelection;
 
 use super::*;
+use crate::drain_plan::{DrainQuery, plan};
 
 const ROLE: &str = "cnpg.io/instanceRole";
 
@@ -201,7 +202,9 @@ fn blocked_drain_names_the_pending_standby() {
 fn role_is_a_service_for_some_pods_of_which_one_is_ready() {
     let case = pending_standby();
     let mut objects = case.objects();
+    objects[4]["metadata"]["labels"]["belay.dev/standby"] = json!("a");
     objects.extend([
+        service("half", &json!({"belay.dev/standby": "a"})),
         service("all", &json!({"cnpg.io/cluster": "db"})),
         service("first", &json!({"cnpg.io/instanceName": "db-1"})),
         service("none", &json!({ROLE: "unhealthy"})),
@@ -214,4 +217,36 @@ fn role_is_a_service_for_some_pods_of_which_one_is_ready() {
         .map(|role| &*role.service)
         .collect();
     assert_eq!(names, ["Service/shop/db-rw"]);
+}
+
+#[test]
+fn budget_is_not_overridden_while_a_standby_lacks_its_pod() {
+    let only_primary = Case {
+        instances: vec![primary("node-1")],
+        ..Case::default()
+    };
+    let query = DrainQuery {
+        nodes: NodeSelection::Named(vec!["node-1".into()]),
+        overridden: vec!["shop/db".to_owned()],
+        ..DrainQuery::default()
+    };
+
+    for (instance, is_refused) in [("db-1", false), ("db-2", true)] {
+        let mut objects = only_primary.objects();
+        for (name, instance) in [("data", "db-1"), ("other", instance)] {
+            let mut claim = object("v1", "PersistentVolumeClaim", name, &json!({}));
+            claim["metadata"]["labels"] =
+                json!({"cnpg.io/cluster": "db", "cnpg.io/instanceName": instance});
+            objects.push(claim);
+        }
+
+        let cluster = cluster(&objects);
+        let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+        let overrides = plan(cluster, installation, &query)
+            .unwrap()
+            .forecast
+            .handovers
+            .overrides;
+        assert_eq!(!overrides.refused.is_empty(), is_refused, "{instance}");
+    }
 }

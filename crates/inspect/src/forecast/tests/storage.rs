@@ -4,6 +4,7 @@ use belay_forecast::FindingReason::{self, *};
 use belay_forecast::{NodeSelection, Severity};
 
 use super::*;
+use crate::drain_plan::{DrainQuery, plan};
 
 const DISK: &str = "disk.example.com";
 
@@ -112,6 +113,12 @@ fn attached_disk_serves_one_node() {
             ..Case::default()
         },
         Case {
+            name: "an in-tree disk",
+            objects: guarded(volume("ReadWriteOnce", &json!({"gcePersistentDisk": {}}))),
+            expected: &[BudgetUsedByPendingPods],
+            ..Case::default()
+        },
+        Case {
             name: "belay drain cannot help",
             objects: guarded(exclusive()),
             client: "belay",
@@ -167,6 +174,11 @@ fn database(nodes: &[&str], path: &str) -> Vec<Value> {
     deployment(nodes, &fields)
 }
 
+fn with_pending_replica(mut objects: Vec<Value>) -> Vec<Value> {
+    objects.last_mut().unwrap()["status"] = json!({"phase": "Pending"});
+    objects
+}
+
 fn deleted_claim(policy: &str) -> Vec<Value> {
     let fields = json!({"csi": {"driver": DISK}, "persistentVolumeReclaimPolicy": policy});
     let mut objects = volume("ReadWriteOnce", &fields);
@@ -174,12 +186,12 @@ fn deleted_claim(policy: &str) -> Vec<Value> {
     [objects, with_claim(&["node-1"])].concat()
 }
 
-fn idle_volume(node: &str) -> Vec<Value> {
+fn local_volume(node: &str) -> Vec<Value> {
     let on_node = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
     let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}});
     volume(
         "ReadWriteOnce",
-        &json!({"local": {}, "nodeAffinity": affinity}),
+        &json!({"csi": {"driver": "topolvm.io"}, "nodeAffinity": affinity}),
     )
 }
 
@@ -197,6 +209,19 @@ fn only_copy_of_data_is_more_than_a_warning() {
             name: "a database with a second replica",
             objects: database(&["node-1", "node-2"], data_directory),
             expected: &[],
+            ..Case::default()
+        },
+        Case {
+            name: "a database whose second replica is Pending",
+            objects: with_pending_replica(database(&["node-1", ""], data_directory)),
+            expected: &[NoReplicaLeft, OnlyCopyLost],
+            ..Case::default()
+        },
+        Case {
+            name: "a local volume of a running pod on a deleted node",
+            objects: [local_volume("node-1"), with_claim(&["node-1"])].concat(),
+            client: "eks",
+            expected: &[NoReplicaLeft, NoNodeForReplacement, NodeDataLost],
             ..Case::default()
         },
         Case {
@@ -218,23 +243,52 @@ fn only_copy_of_data_is_more_than_a_warning() {
         },
         Case {
             name: "an idle volume on a deleted node",
-            objects: idle_volume("node-1"),
+            objects: local_volume("node-1"),
             client: "cluster-autoscaler",
             expected: &[NodeDataLost],
             ..Case::default()
         },
         Case {
             name: "an idle volume on another node",
-            objects: idle_volume("node-2"),
+            objects: local_volume("node-2"),
             client: "cluster-autoscaler",
             expected: &[],
             ..Case::default()
         },
         Case {
             name: "an idle volume on a node that remains",
-            objects: idle_volume("node-1"),
+            objects: local_volume("node-1"),
             expected: &[],
             ..Case::default()
         },
     ]);
+}
+
+#[test]
+fn override_does_not_assume_that_databases_replicate() {
+    let mut closed = budget();
+    closed[0]["spec"]["maxUnavailable"] = json!(0);
+    let objects = [
+        ["node-1", "node-2"].map(ready_node).into(),
+        database(&["node-1", "node-2"], "/var/lib/postgresql/data"),
+        closed,
+    ];
+    let query = DrainQuery {
+        nodes: NodeSelection::Named(vec!["node-1".into()]),
+        overridden: vec!["shop/web".to_owned()],
+        ..DrainQuery::default()
+    };
+
+    let cluster = cluster(&objects.concat());
+    let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+    let findings = plan(cluster, installation, &query)
+        .unwrap()
+        .forecast
+        .findings;
+    assert!(
+        findings
+            .iter()
+            .any(|finding| finding.reason == OnlyCopyLost),
+        "{findings:?}"
+    );
 }

@@ -40,6 +40,11 @@ const CASES: &[Case] = &[
         ..POSTGRES
     },
     Case {
+        name: "PGDATA refers to another variable",
+        pgdata: Some("$(VOLUME_DIR)/data"),
+        ..POSTGRES
+    },
+    Case {
         name: "only a socket directory",
         mounts: &["/var/run/postgresql", "/var/lib/postgres"],
         expected: "",

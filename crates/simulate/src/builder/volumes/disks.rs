@@ -11,8 +11,8 @@ use belay_objects::PersistentVolumeClaim;
 use super::storage::is_for_many_nodes;
 use super::{ClaimKey, VolumeResolver, attachments};
 use crate::ids::{IdVec, NodeId, PodId};
-use crate::model::Pod;
 use crate::model::volumes::{Disk, PodVolumes};
+use crate::model::{Cluster, Pod};
 
 /// Parts of the names of CSI drivers for file and object storage, which specify `attachRequired: false`.
 const UNATTACHED_DRIVERS: [&str; 7] = ["blob", "efs", "file", "fuse", "nfs", "s3", "smb"];
@@ -47,6 +47,20 @@ pub(super) fn users_by_claim(pods: &IdVec<PodId, Pod>) -> HashMap<ClaimKey, User
     by_claim
 }
 
+impl Cluster {
+    /// Returns whether a required pod affinity of one pod puts it on the node of the other.
+    pub(crate) fn keeps_together(&self, pod: PodId, other: PodId) -> bool {
+        let rules = |pod: PodId| self.topology.rules_of(&self.pods[pod]);
+        let follows = |follower: PodId, leader: PodId| {
+            rules(follower).affinity.iter().any(|group| {
+                Some(self.topology.domains_of(*group).key) == self.host
+                    && rules(leader).counted_in.contains(group)
+            })
+        };
+        follows(pod, other) || follows(other, pod)
+    }
+}
+
 impl VolumeResolver<'_> {
     /// Adds a bound claim to [`PodVolumes::disks`] if its volume attaches to only one node.
     pub(super) fn add_disk(
@@ -70,7 +84,7 @@ impl VolumeResolver<'_> {
     fn needs_attachment(&self, volume: &str) -> bool {
         let volume = self.storage.volumes.get(volume);
         let Some(driver) = volume.and_then(attachments::driver_of_volume) else {
-            return false;
+            return volume.is_some_and(|volume| volume.spec.is_in_tree_disk());
         };
 
         match self.storage.csi_drivers.get(driver) {

@@ -30,18 +30,19 @@ impl State<'_> {
     /// their node is already being removed.
     pub(in crate::scheduler) fn shared_disk(&self, pod: PodId) -> Option<ReasonDetail> {
         let cluster = self.cluster;
-        let is_independent = |user: PodId| {
+        let is_running = |user: PodId| {
             let info = &cluster.pods[user];
             let remains = info
                 .node
                 .is_some_and(|node| !cluster.nodes[node].is_deleting);
-            remains && !info.is_terminating && cluster.shape(info).affinity.is_empty()
+            remains && !info.is_terminating
         };
 
         for disk in &self.volumes_of(pod)?.disks {
             let mut others = disk.users.iter().copied().filter(|other| *other != pod);
-            if is_independent(pod)
-                && let Some(other) = others.find(|other| is_independent(*other))
+            if is_running(pod)
+                && let Some(other) =
+                    others.find(|other| is_running(*other) && !cluster.keeps_together(pod, *other))
             {
                 let message = format!(
                     "PersistentVolumeClaim {} attaches to one node, and nothing keeps the pod together with {}, which also uses it",
