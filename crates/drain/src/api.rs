@@ -249,7 +249,7 @@ pub(crate) async fn delete(
     let params = DeleteParams {
         grace_period_seconds,
         preconditions: Some(Preconditions {
-            uid: Some(pod.uid.to_string()),
+            uid: Some(pod.uid.clone()),
             resource_version: None,
         }),
         ..DeleteParams::default()

@@ -43,6 +43,7 @@ impl Changes {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Marks {
     is_claimed: bool,
     /// The node is not in progress, so its claim delays no other run.

@@ -83,6 +83,7 @@ pub(super) enum DeparturePhase {
 }
 
 /// A pod of the input, or its latest replacement.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Replica {
     pub(super) stage: Stage,

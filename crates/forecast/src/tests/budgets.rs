@@ -11,7 +11,7 @@ use crate::{BelayState, ForecastResult, NodeResult, Severity, WorkloadKind};
 #[test]
 fn blocked_drain_has_the_first_reason_that_applies() {
     let cluster = || Cluster::new(2);
-    let cases = [
+    let cases = vec![
         (
             cluster()
                 .web(&[1, 2])

@@ -179,7 +179,7 @@ fn pinned_neighbor_does_not_hide_the_timeout() {
 
 #[test]
 fn only_a_budget_prevents_simultaneous_evictions() {
-    let table = [
+    let table = vec![
         (set(&[1, 2, 3], 60), 1, vec![]),
         (set(&[1, 2], 60), 1, vec![]),
         (set(&[1, 2], 60), 2, vec![(NoReplicaLeft, false)]),
