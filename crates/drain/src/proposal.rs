@@ -367,7 +367,7 @@ impl Proposal {
     }
 
     /// Fails if a flag specifies an unknown workload, because a mistyped name would have no effect. In a continued run,
-    /// an unknown value of `--accept` is only a warning.
+    /// an unknown value of `--accept` or `--override-budget` is only a warning.
     fn check_names(&mut self, cron_jobs: &[WorkloadId]) -> anyhow::Result<()> {
         let plan = &mut self.plan;
         let unknown = list_at_most(plan.unknown_skips.iter().map(WorkloadId::path), 10);
@@ -381,12 +381,16 @@ impl Proposal {
             let named: Vec<_> = workloads
                 .filter(|workload| workload.is_named(text))
                 .collect();
+            if named.is_empty() {
+                let message = format!("--override-budget {text} matches no workload that has pods");
+                ensure!(
+                    self.earlier.is_some(),
+                    "{message}; pass the NAMESPACE/NAME of the workload, and not that of its budget"
+                );
+                plan.warnings.push(message);
+            }
             ensure!(
-                !named.is_empty(),
-                "--override-budget {text} matches no workload that has pods; pass the NAMESPACE/NAME of the workload, and not that of its budget"
-            );
-            ensure!(
-                named.len() == 1,
+                named.len() <= 1,
                 "--override-budget {text} matches {}; pass one of them with its kind",
                 list_at_most(named, 10)
             );

@@ -37,6 +37,7 @@ const RARE_SEEDS: &[u64] = &[
     716_997, // Another run has the last node when its record is due.
     803_108, // A run continues while a standby is starting.
     816_032, // A switchover starts after the wait for it has stalled.
+    831_476, // A run continues after the workload of `--override-budget` was scaled to zero.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -157,7 +157,8 @@ fn forecast_follows_the_roles() {
             drained: &["node-1", "node-2"],
             // kubectl can drain the second node before the former primary is ready.
             with_kubectl: &[NoReplicaLeft, PrimaryEvicted],
-            with_belay: &[PrimaryEvicted],
+            // The standby becomes the primary, and later has its own switchover.
+            with_belay: &[PrimaryEvicted, BudgetManagedByOperator],
             ..Case::default()
         },
         Case {
