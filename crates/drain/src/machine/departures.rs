@@ -157,9 +157,7 @@ impl Departures {
     pub(super) fn kept_workloads(&self, evictions: &Evictions) -> BTreeSet<WorkloadId> {
         self.present()
             .filter(|departure| departure.view.is_serving())
-            .filter(|departure| {
-                departure.awaits_sibling || evictions.denied_at(&departure.pod).is_some()
-            })
+            .filter(|departure| departure.awaits_sibling || evictions.is_denied(&departure.pod))
             .map(|departure| self.workloads[departure.view.workload].id.clone())
             .collect()
     }
@@ -342,7 +340,10 @@ impl Departures {
             .filter(|departure| !departure.is_gone)
             .collect();
         remaining.sort_by_cached_key(|departure| {
-            (evictions.denied_at(&departure.pod), departure.pod.name())
+            (
+                evictions.yields_since(cx, &departure.pod),
+                departure.pod.name(),
+            )
         });
         let views: Vec<order::Pod> = remaining.iter().map(|departure| departure.view).collect();
         let steps = order::next_steps(&views, &workloads);

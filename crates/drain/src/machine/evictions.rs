@@ -54,8 +54,17 @@ impl Evictions {
         self.allowed.contains(pod.uid())
     }
 
-    pub(super) fn denied_at(&self, pod: &Pod) -> Option<Timestamp> {
-        Some(self.denials.get(pod.uid())?.at)
+    pub(super) fn is_denied(&self, pod: &Pod) -> bool {
+        self.denials.contains_key(pod.uid())
+    }
+
+    /// Returns since when the pod lets the other members of its workload go first. It keeps its turn after a denial that
+    /// `--override-budget` can answer with a deletion.
+    pub(super) fn yields_since(&self, cx: &Context<'_>, pod: &Pod) -> Option<Timestamp> {
+        let denial = self.denials.get(pod.uid())?;
+        let keeps_turn =
+            denial.failure.kind == ErrorKind::Budget && cx.options.consent.overrides(&pod.workload);
+        (!keeps_turn).then_some(denial.at)
     }
 
     /// Returns the message of an admission webhook that denied the last request.

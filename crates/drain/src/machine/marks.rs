@@ -135,6 +135,12 @@ impl Marks {
         self.in_flight.is_some()
     }
 
+    /// Returns whether a cordon is about to be written, and has not failed.
+    pub(super) fn is_cordoning(&self) -> bool {
+        let changes = self.outstanding.or(self.in_flight.unwrap_or_default());
+        changes.cordon == Some(true) && self.failure.is_none()
+    }
+
     /// Waits until all changes are written. A renewal of the claim is no change.
     pub(super) fn await_written(&self) -> Flow {
         if self.outstanding.is_empty() && self.in_flight.is_none_or(Changes::is_empty) {

@@ -38,6 +38,8 @@ const RARE_SEEDS: &[u64] = &[
     803_108, // A run continues while a standby is starting.
     816_032, // A switchover starts after the wait for it has stalled.
     831_476, // A run continues after the workload of `--override-budget` was scaled to zero.
+    901_201, // Three members with an overridden budget share a node, and forecasts are slow.
+    915_277, // The cordon of a primary's node overtakes that of its standby's node.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -101,13 +101,14 @@ impl Context<'_> {
             marks.set_idle(!self.in_progress.contains(name));
         }
 
+        let later_cordons = self.later_cordons();
         let mut active_requests = self
             .marks
             .values()
             .filter(|marks| marks.is_in_flight())
             .count();
         for (name, marks) in &mut self.marks {
-            if !marks.is_due(self.now) {
+            if !marks.is_due(self.now) || later_cordons.contains(name) {
                 continue;
             }
             if active_requests >= CONCURRENT_PATCHES && !self.in_progress.contains(name) {
@@ -136,6 +137,21 @@ impl Context<'_> {
                 // The Node was deleted, or another run has claimed it.
                 marks.discard();
             }
+        }
+    }
+
+    /// Returns the nodes with a database's primary, while other nodes are still being cordoned. Its operator could
+    /// otherwise promote a standby on one of those, and then lack a schedulable node for the second switchover.
+    fn later_cordons(&self) -> Vec<String> {
+        let cordoning = self.marks.iter().filter(|(_, marks)| marks.is_cordoning());
+        let (with_primary, others): (Vec<String>, Vec<String>) = cordoning
+            .map(|(name, _)| name.clone())
+            .partition(|name| self.cache.pods_on(name).any(|pod| pod.is_primary()));
+
+        if self.has_exec() || others.is_empty() {
+            Vec::new()
+        } else {
+            with_primary
         }
     }
 
