@@ -40,6 +40,7 @@ const RARE_SEEDS: &[u64] = &[
     831_476, // A run continues after the workload of `--override-budget` was scaled to zero.
     901_201, // Three members with an overridden budget share a node, and forecasts are slow.
     915_277, // The cordon of a primary's node overtakes that of its standby's node.
+    924_461, // Another client reverts the cordon of a pinned database's node.
 ];
 
 /// Something that at least one fixed seed must reach.

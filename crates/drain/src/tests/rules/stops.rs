@@ -20,7 +20,7 @@ impl Referee {
     fn awaits_command(&self, name: &str, model: &Model) -> bool {
         let has_own_cordon = model
             .node(name)
-            .is_some_and(|node| node.cordoned_by_client_at.is_none());
+            .is_some_and(|node| node.is_cordoned && node.cordoned_by_client_at.is_none());
         self.flags.exec.is_some() && !self.updates.contains_key(name) && has_own_cordon
     }
 
