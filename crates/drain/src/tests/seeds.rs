@@ -41,6 +41,7 @@ const RARE_SEEDS: &[u64] = &[
     901_201, // Three members with an overridden budget share a node, and forecasts are slow.
     915_277, // The cordon of a primary's node overtakes that of its standby's node.
     924_461, // Another client reverts the cordon of a pinned database's node.
+    944_558, // A run continues before a member's replacement is scheduled.
 ];
 
 /// Something that at least one fixed seed must reach.

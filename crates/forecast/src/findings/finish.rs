@@ -237,10 +237,13 @@ impl FindingDraft<'_> {
 
         let is_warming_up = |pod: PodIndex| inventory.pod(pod).is_warming_up;
         if self.reason == FindingReason::BudgetUsedByUnhealthyPods {
-            return self
-                .occurrences
-                .budget
-                .is_some_and(|budget| inventory.budget_pods(budget).any(is_warming_up));
+            // `belay drain` can also start between a pod's creation and its scheduling.
+            let is_new = |pod: PodIndex| inventory.is_standalone && inventory.pod(pod).is_starting;
+            return self.occurrences.budget.is_some_and(|budget| {
+                inventory
+                    .budget_pods(budget)
+                    .any(|pod| is_warming_up(pod) || is_new(pod))
+            });
         }
 
         // Without a recorded replacement, the pod was never created, because it waits for a lower ordinal.
