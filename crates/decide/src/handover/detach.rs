@@ -25,6 +25,7 @@ use super::awaited::{Awaited, check_rolled_out};
 use super::hold_status::{
     POD_GONE, abandon, event, held_event, is_abandoned, release, update_waiting_status,
 };
+use super::last_pod;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
 use super::{deadlines, min_ready};
@@ -341,8 +342,8 @@ impl<'a> DetachReconciler<'a> {
             return Some(release(hold, outcome, message, now));
         }
 
-        let is_progressing =
-            matches!(self.awaited(hold, victim), Awaited::Rolling(pod) if pod.obstacle().is_none());
+        let is_progressing = !last_pod::is_stalled(hold)
+            && matches!(self.awaited(hold, victim), Awaited::Rolling(pod) if pod.obstacle().is_none());
         if !is_progressing && is_abandoned(self.input, hold, plan) {
             return Some(abandon(hold, now));
         }

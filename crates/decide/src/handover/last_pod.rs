@@ -22,6 +22,12 @@ use crate::view::hold::{HoldView, WaitReason};
 /// How long a last pod waits before it is counted for the alert. It leaves half of the default timeout to react.
 const ALERT_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
+/// Returns whether the hold continues without progress, only because its pod is the last.
+pub(super) fn is_stalled(hold: &HoldView) -> bool {
+    let wait = hold.status.wait;
+    wait.is_some_and(|wait| wait.reason == WaitReason::LastPod)
+}
+
 /// Emits `ReplacementFailing` if the hold of a last pod has made progress so far, and now continues for another reason.
 pub(super) fn report_stall(
     handover: &Handover<'_>,

@@ -27,6 +27,7 @@ use super::hold_status::{
     POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event,
     is_abandoned, release, update_waiting_status, with_node_removal_canceled,
 };
+use super::last_pod;
 use super::plan::{Input, Plan};
 use super::scale::workload_object_ref;
 use super::situation::Replacement;
@@ -127,7 +128,7 @@ struct RestartHandover<'a> {
 
 impl RestartHandover<'_> {
     /// Ends the hold if a replacement is available, the deadline has passed or the drain was abandoned. An abandoned
-    /// drain does not end it while a rollout is replacing the pod without an obstacle.
+    /// drain does not end it while a rollout is replacing the pod, and has neither an obstacle nor a stall.
     fn end(&self, plan: &mut Plan) -> Option<Vec<Action>> {
         let hold = self.hold;
         let now = self.input.now;
@@ -145,7 +146,8 @@ impl RestartHandover<'_> {
             Situation::Rolling(replacement) => replacement.obstacle().is_some(),
             _ => false,
         };
-        let may_abandon = is_blocked || self.situation.is_newest_revision();
+        let may_abandon =
+            is_blocked || last_pod::is_stalled(hold) || self.situation.is_newest_revision();
         if may_abandon && is_abandoned(self.input, hold, plan) {
             return Some(abandon(hold, now));
         }

@@ -3,6 +3,7 @@ use crate::action::Action;
 use crate::handover::plan::Outlook;
 use crate::policy::{Mode, OnBlocked};
 use crate::testing::{START, Scene, after};
+use crate::view::hold::Outcome;
 use crate::view::{PodPhase, Starting, Startup};
 
 /// The only pod took 10 seconds to start, and its replacement runs on `node-2` without being ready.
@@ -153,4 +154,15 @@ fn alert_counts_a_last_pod_after_five_minutes_unless_its_replacement_is_known_to
             case.name
         );
     }
+}
+
+#[test]
+fn canceled_drain_ends_the_hold_of_a_last_pod_before_its_timeout() {
+    let mut scene = unready();
+    reports(&mut scene);
+
+    scene.now = after(400);
+    let plan = scene.plan_with(None, Some(Outlook::default()));
+    let is_abandoned = |action: &Action| matches!(action, Action::UpdateHold { status, .. } if status.outcome == Some(Outcome::Abandoned));
+    assert!(plan.actions().any(is_abandoned), "{plan:?}");
 }
