@@ -1,6 +1,7 @@
 //! The confirmation and the live view, on a pseudo-terminal.
 
 use anyhow::ensure;
+use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::terminal::Terminal;
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Node;
@@ -104,7 +105,9 @@ fn changed_node_needs_another_confirmation_and_the_command_leaves_a_status_line(
 fn confirmation_accepts_the_findings_and_the_live_view_shows_the_waiting_pods() {
     test("confirmed", async |ns: &Namespace| {
         let scene = Scene::on_only_node(web(ns, "web")).await?;
-        let database = start_database(ns, json!({})).await?;
+        // Without a shutdown time, a busy machine can deliver the whole restart in one batch of events.
+        let container = json!({"name": "db", "image": IDLE_IMAGE, "lifecycle": {"preStop": {"sleep": {"seconds": 3}}}});
+        let database = start_database(ns, json!({"containers": [container]})).await?;
         ns.nodes(1).await?;
         let gate = scene.web.block_readiness();
         let mut terminal = ask(ns, &scene, &[]).await?;
