@@ -34,6 +34,8 @@ pub(crate) const SPREAD_COUNTS_LOST_NODES: &str = "The required topology spread 
     they exist. The replacement pods remain Pending until those Nodes are deleted.";
 pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes is deleted. `kubectl drain` stops at \
     the pod without --delete-emptydir-data.";
+pub(crate) const UNKNOWN_COPY_LOST: &str = "The data in the pod's emptyDir volumes is deleted. The pod has no persistent \
+    volume, and its budget allows no eviction, so that can be the only copy.";
 pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and a serving container has no preStop sleep. Requests can \
                                       fail until the pod's endpoint is removed.";
 pub(crate) const NEVER_STARTS: &str = " The eviction client checks this before it starts, so neither a handover nor an operator can open the budget.";

@@ -1,6 +1,6 @@
 //! Decides which data a removal destroys.
 
-use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
+use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::health::Cause;
@@ -27,6 +27,12 @@ impl Run<'_> {
             OnlyCopy::EmptyDir { .. } => is_real && !self.may_have_copy(pod),
             OnlyCopy::DeletedClaim { .. } => is_real,
         });
+        // Whoever closed the budget can have protected that data, in an application that Belay does not know.
+        let is_unknown_copy = is_real
+            && facts.has_local_data
+            && facts.storage == Storage::None
+            && self.overrides_budget(pod);
+
         if let Some(copy) = only_copy {
             let reason = FindingReason::OnlyCopyLost;
             self.describe(pod, reason, || Description {
@@ -34,6 +40,13 @@ impl Run<'_> {
                 fix: fixes::only_copy_lost(copy),
             });
             self.report(pod, reason, node, is_certain && copy.is_certain());
+        } else if is_unknown_copy {
+            let reason = FindingReason::OnlyCopyLost;
+            self.describe(pod, reason, || Description {
+                message: messages::UNKNOWN_COPY_LOST.to_owned(),
+                fix: fixes::LOCAL_DATA_LOST.to_owned(),
+            });
+            self.report(pod, reason, node, false);
         } else if facts.has_local_data {
             self.report(pod, FindingReason::LocalDataLost, node, is_certain);
         }
@@ -55,11 +68,15 @@ impl Run<'_> {
         let inventory = self.inventory;
         let has_started = |other: &PodIndex| *other != pod && !inventory.pod(*other).is_pending;
         let members = inventory.members(inventory.pod(pod).workload);
-        let is_overridden = |budget: &BudgetIndex| inventory.is_overridden(pod, *budget);
 
         !inventory.is_single_instance(pod)
             && (inventory.pod(pod).is_pending || members.iter().any(has_started))
-            && !inventory.budgets.of(pod).iter().any(is_overridden)
+            && !self.overrides_budget(pod)
+    }
+
+    fn overrides_budget(&self, pod: PodIndex) -> bool {
+        let mut budgets = self.inventory.budgets.of(pod).iter();
+        budgets.any(|budget| self.inventory.is_overridden(pod, *budget))
     }
 
     /// Reports a local volume that no drained pod uses, because the client erases its node.

@@ -265,30 +265,33 @@ fn only_copy_of_data_is_more_than_a_warning() {
 }
 
 #[test]
-fn override_does_not_assume_that_databases_replicate() {
-    let mut closed = budget();
-    closed[0]["spec"]["maxUnavailable"] = json!(0);
-    let objects = [
-        ["node-1", "node-2"].map(ready_node).into(),
-        database(&["node-1", "node-2"], "/var/lib/postgresql/data"),
-        closed,
+fn override_does_not_assume_that_temporary_volumes_are_disposable() {
+    let table = [
+        (
+            "two databases",
+            database(&["node-1", "node-2"], "/var/lib/postgresql/data"),
+        ),
+        ("an unknown directory", database(&["node-1"], "/data")),
     ];
-    let query = DrainQuery {
-        nodes: NodeSelection::Named(vec!["node-1".into()]),
-        overridden: vec!["shop/web".to_owned()],
-        ..DrainQuery::default()
-    };
+    for (name, workload) in table {
+        let mut closed = budget();
+        closed[0]["spec"]["maxUnavailable"] = json!(0);
+        let objects = [
+            ["node-1", "node-2"].map(ready_node).into(),
+            workload,
+            closed,
+        ];
+        let query = DrainQuery {
+            nodes: NodeSelection::Named(vec!["node-1".into()]),
+            overridden: vec!["shop/web".to_owned()],
+            ..DrainQuery::default()
+        };
 
-    let cluster = cluster(&objects.concat());
-    let installation = Installation::find(&cluster, None, "belay-system").unwrap();
-    let findings = plan(cluster, installation, &query)
-        .unwrap()
-        .forecast
-        .findings;
-    assert!(
-        findings
-            .iter()
-            .any(|finding| finding.reason == OnlyCopyLost),
-        "{findings:?}"
-    );
+        let cluster = cluster(&objects.concat());
+        let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+        let forecast = plan(cluster, installation, &query).unwrap().forecast;
+
+        let reasons: Vec<_> = forecast.findings.iter().map(|one| one.reason).collect();
+        assert!(reasons.contains(&OnlyCopyLost), "{name}: {reasons:?}");
+    }
 }
