@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kube::Config;
-use kube::config::{Cluster, Context, Kubeconfig, KubeconfigError, LoadDataError};
+use kube::config::{AuthInfo, Cluster, Context, Kubeconfig, KubeconfigError, LoadDataError};
 
 use super::error::ClientError;
 use super::kubeconfig::Files;
@@ -141,12 +141,13 @@ impl ClientConfig {
             .auth_infos
             .into_iter()
             .find(|named| named.name == name);
-        // kubectl uses HTTP and no credentials for a server without a scheme (client-go, `rest/url_utils.go`).
-        if server.contains("://")
-            && let Some(auth_info) = user.and_then(|named| named.auth_info)
-        {
-            kube.auth_info = auth_info;
-        }
+        let auth_info = user.and_then(|named| named.auth_info).unwrap_or_default();
+        // kubectl sends credentials only over TLS (client-go, `tools/clientcmd/client_config.go`).
+        kube.auth_info = if kube.cluster_url.scheme_str() == Some("https") {
+            auth_info
+        } else {
+            impersonation(auth_info)
+        };
         if let Some(exec) = &mut kube.auth_info.exec
             && exec.provide_cluster_info
         {
@@ -162,6 +163,17 @@ impl ClientConfig {
                 files: files.paths().to_vec(),
             }),
         })
+    }
+}
+
+/// Returns a user without its credentials.
+fn impersonation(user: AuthInfo) -> AuthInfo {
+    AuthInfo {
+        impersonate: user.impersonate,
+        impersonate_uid: user.impersonate_uid,
+        impersonate_groups: user.impersonate_groups,
+        impersonate_user_extra: user.impersonate_user_extra,
+        ..AuthInfo::default()
     }
 }
 

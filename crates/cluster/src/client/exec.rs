@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use jiff::Timestamp;
 use kube::config::{ExecConfig, ExecInteractiveMode};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::json;
 
 /// The `status` of an ExecCredential.
@@ -18,7 +18,18 @@ pub(super) struct Status {
     pub(super) token: Option<String>,
     pub(super) client_certificate_data: Option<String>,
     pub(super) client_key_data: Option<String>,
+    #[serde(deserialize_with = "expiry")]
     pub(super) expiration_timestamp: Option<Timestamp>,
+}
+
+/// Plugins use the last second of the year 9999 for "never", which is after [`Timestamp::MAX`].
+fn expiry<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    match Option::<String>::deserialize(deserializer)? {
+        Some(text) if !text.starts_with("9999-") => {
+            text.parse().map(Some).map_err(serde::de::Error::custom)
+        }
+        _ => Ok(None),
+    }
 }
 
 #[derive(Deserialize)]

@@ -154,9 +154,10 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 /// Parses one kubeconfig, and resolves its relative paths against `dir`.
 pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
-    let mut config = Kubeconfig::from_yaml(&text)
-        .or_else(|error| parse_leniently(&text).ok_or(error))
-        .map_err(describe_without_content)?;
+    let mut config = Kubeconfig::from_yaml(&text).or_else(|error| {
+        let document = read_leniently(&text).ok_or_else(|| describe_without_content(error))?;
+        serde_path_to_error::deserialize(document).map_err(|error| describe_field(&error))
+    })?;
 
     for named in &mut config.clusters {
         if let Some(cluster) = &mut named.cluster {
@@ -178,9 +179,9 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     })
 }
 
-/// Parses what client-go accepts and kube does not: a repeated key, a null, and a context without a cluster. It is only
+/// Reads what client-go accepts and kube does not: a repeated key, a null, and a context without a cluster. It is only
 /// the fallback, because it reads an unquoted number as a number, even in a field for text.
-fn parse_leniently(text: &str) -> Option<Kubeconfig> {
+fn read_leniently(text: &str) -> Option<Value> {
     let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
     let mut config: Value = serde_saphyr::from_str_with_options(text, options).ok()?;
     remove_nulls(&mut config);
@@ -191,7 +192,7 @@ fn parse_leniently(text: &str) -> Option<Kubeconfig> {
             context.entry("cluster").or_insert_with(|| json!(""));
         }
     }
-    serde_json::from_value(config).ok()
+    config.is_object().then_some(config)
 }
 
 fn remove_nulls(value: &mut Value) {
@@ -202,6 +203,16 @@ fn remove_nulls(value: &mut Value) {
         }
         Value::Array(items) => items.iter_mut().for_each(remove_nulls),
         _ => {}
+    }
+}
+
+/// Names the invalid field. serde's message for a wrong type quotes the value, which can be a token.
+fn describe_field(error: &serde_path_to_error::Error<serde_json::Error>) -> String {
+    let path = error.path();
+    let cause = error.inner().to_string();
+    match cause.strip_prefix("missing field ") {
+        Some(field) => format!("{path} lacks the field {field}"),
+        None => format!("the field {path} has an invalid type or value"),
     }
 }
 

@@ -219,6 +219,41 @@ async fn expired_token_is_renewed_and_a_failed_renewal_shows_no_secret() {
     );
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn token_can_expire_in_the_last_second_of_the_calendar() {
+    let server = Mock::api_server().await;
+    let status = json!({"status": {"token": "abc", "expirationTimestamp": "9999-12-31T23:59:59Z"}});
+    let user = json!({"exec": {"command": "echo", "args": [status.to_string()]}});
+    let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+    send(&client, "GET").await.unwrap();
+    assert_eq!(server.take_log(), ["GET /version Bearer abc"]);
+}
+
+#[tokio::test]
+async fn credentials_need_tls_but_impersonation_does_not() {
+    let user = json!({"token": "abc", "password": "abc", "exec": {"command": "absent"}, "as": "jane", "as-groups": ["ops"]});
+    for (server, has_tls) in [
+        ("https://127.0.0.1:1", true),
+        ("HTTPS://127.0.0.1:1", true),
+        ("http://127.0.0.1:1", false),
+        ("127.0.0.1:1", false),
+    ] {
+        let sent = config(&json!({"server": server}), &user)
+            .await
+            .kube
+            .auth_info;
+        let credentials = [
+            sent.token.is_some(),
+            sent.password.is_some(),
+            sent.exec.is_some(),
+        ];
+        assert_eq!(credentials, [has_tls; 3], "{server}");
+        assert_eq!(sent.impersonate.as_deref(), Some("jane"), "{server}");
+        assert_eq!(sent.impersonate_groups.unwrap(), ["ops"], "{server}");
+    }
+}
+
 #[tokio::test]
 async fn requests_have_a_user_agent() {
     let server = Mock::server(|request| {

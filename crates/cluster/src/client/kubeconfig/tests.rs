@@ -41,3 +41,25 @@ fn endless_file_is_rejected() {
         .to_string();
     assert!(error.contains("limit of 64 MiB"), "{error}");
 }
+
+#[test]
+fn invalid_field_is_named_without_its_value() {
+    let table = [
+        (
+            "users: [{name: me, user: {exec: {args: planted}}}]",
+            "the field users[0].user.exec.args has",
+        ),
+        (
+            "clusters: [{cluster: {server: planted}}]",
+            "clusters[0] lacks the field `name`",
+        ),
+        ("users: [planted", "the syntax"),
+    ];
+    for (text, expected) in table {
+        let error = parse(text.as_bytes(), Path::new("/")).unwrap_err();
+        assert!(
+            error.contains(expected) && !error.contains("planted"),
+            "{error}"
+        );
+    }
+}
