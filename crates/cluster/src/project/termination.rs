@@ -26,6 +26,10 @@ const WARNING_TIME: SignedDuration = SignedDuration::from_mins(2);
 /// (`pkg/controllers/nodeclaim/lifecycle/controller.go`).
 const TERMINATION_TIMESTAMP: &str = "karpenter.sh/nodeclaim-termination-timestamp";
 
+/// How long Karpenter drains a node before a reboot. Without it, the drain has no limit
+/// (`pkg/controllers/nodeclaim/reboot/controller.go`).
+const REBOOT_GRACE_PERIOD: &str = "karpenter.sh/reboot-termination-grace-period";
+
 /// The time at which a node terminates, even if it still has pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Termination {
@@ -53,10 +57,14 @@ pub fn interruption(event: &DynamicObject) -> Option<Termination> {
     })
 }
 
-/// Projects a NodeClaim. Returns `None` if it has no termination time or no node.
+/// Projects a NodeClaim. Returns `None` if it has no node, or no deadline for its termination or its reboot.
 pub(super) fn node_claim(claim: &DynamicObject) -> Option<Termination> {
-    let timestamp = claim.annotations().get(TERMINATION_TIMESTAMP)?;
-    let at = timestamp.parse().ok()?;
+    let timestamp = claim.annotations().get(TERMINATION_TIMESTAMP);
+    let terminates_at = timestamp.and_then(|text| text.parse().ok());
+    let at = terminates_at
+        .into_iter()
+        .chain(reboot_deadline(claim))
+        .min()?;
     let node = claim.data["status"]["nodeName"].as_str()?;
 
     Some(Termination {
@@ -64,4 +72,16 @@ pub(super) fn node_claim(claim: &DynamicObject) -> Option<Termination> {
         node: node.into(),
         at,
     })
+}
+
+/// Returns when Karpenter stops draining a node whose reboot is requested.
+fn reboot_deadline(claim: &DynamicObject) -> Option<Timestamp> {
+    let period = belay_core::duration::parse(claim.annotations().get(REBOOT_GRACE_PERIOD)?)?;
+    let conditions = claim.data["status"]["conditions"].as_array()?;
+    let rebooting = conditions
+        .iter()
+        .find(|condition| condition["type"] == "Rebooting" && condition["status"] == "True")?;
+
+    let requested_at: Timestamp = rebooting["lastTransitionTime"].as_str()?.parse().ok()?;
+    requested_at.checked_add(period).ok()
 }

@@ -49,3 +49,42 @@ fn node_claim_terminates_at_its_valid_timestamp() {
         assert_eq!(time_of(node_claim, claim).as_deref(), expected);
     }
 }
+
+#[test]
+fn reboot_has_a_deadline_while_it_is_requested() {
+    struct Case {
+        period: Option<&'static str>,
+        status: &'static str,
+        expected: Option<&'static str>,
+    }
+    for case in [
+        Case {
+            period: Some("10m"),
+            status: "True",
+            expected: Some("n 2026-01-01T10:10:00Z"),
+        },
+        Case {
+            period: Some("0s"),
+            status: "True",
+            expected: Some("n 2026-01-01T10:00:00Z"),
+        },
+        Case {
+            period: Some("10m"),
+            status: "False",
+            expected: None,
+        },
+        Case {
+            period: None,
+            status: "True",
+            expected: None,
+        },
+    ] {
+        let annotations = case
+            .period
+            .map(|period| json!({REBOOT_GRACE_PERIOD: period}));
+        let condition = json!({"type": "Rebooting", "status": case.status, "lastTransitionTime": "2026-01-01T10:00:00Z"});
+        let claim = json!({"metadata": {"name": "c", "annotations": annotations},
+            "status": {"nodeName": "n", "conditions": [condition]}});
+        assert_eq!(time_of(node_claim, claim).as_deref(), case.expected);
+    }
+}
