@@ -20,7 +20,12 @@ const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
 fn shell(text: &str, node: &str) -> Command {
     let mut command = Command::new(SHELL);
-    command.args([COMMAND_FLAG, text]).env("BELAY_NODE", node);
+    command.arg(COMMAND_FLAG).env("BELAY_NODE", node);
+    // `cmd` does not undo the escapes that `arg` adds (rust-lang/rust#92939). It removes the outer quotes.
+    #[cfg(windows)]
+    command.raw_arg(format!("\"{text}\""));
+    #[cfg(not(windows))]
+    command.arg(text);
 
     // A dedicated process group lets Belay terminate the command's children too. With a terminal, the command must
     // remain in the foreground group, so that it can ask for a password.
