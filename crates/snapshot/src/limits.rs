@@ -36,6 +36,9 @@ pub(super) const MAX_TAR_HEADER_BYTES: u64 = 1 << 20;
 /// Maximum number of documents per file for which the full parser may fail. Each attempt can scan the rest of the file.
 pub(super) const MAX_FULL_PARSER_FAILURES: u8 = 8;
 
+/// Maximum number of items that are skipped for an alias without an anchor. Each takes several attempts to parse.
+pub(super) const MAX_UNRESOLVED_ALIASES: usize = 100;
+
 /// Maximum number of objects or files that one warning lists.
 pub const MAX_NAMES_PER_WARNING: usize = 20;
 

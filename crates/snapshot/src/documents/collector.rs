@@ -80,6 +80,8 @@ pub(crate) struct FileState {
     pub(crate) missing_separators: Vec<(Range<usize>, u64)>,
     /// Number of documents that the full parser could not read either.
     pub(super) full_parser_failures: u8,
+    /// Number of items that were skipped for an alias since the last rollback.
+    unresolved_aliases: usize,
 }
 
 /// A state of a [`Collector`] to return to.
@@ -141,6 +143,7 @@ impl Collector {
         self.manifests.truncate(mark.manifests);
         self.file.objects = mark.objects;
         self.file.skipped.roll_back(mark.skipped);
+        self.file.unresolved_aliases = 0;
     }
 
     pub(super) fn has_syntax_error_since(&self, mark: Mark) -> bool {
@@ -153,7 +156,13 @@ impl Collector {
 
     /// Records text that is skipped. Returns its error if reading must stop instead.
     pub(super) fn skip(&mut self, unreadable: Unreadable) -> Result<(), LineError> {
-        if self.reads_manifests() || !unreadable.error.cause.is_recoverable() {
+        let cause = &unreadable.error.cause;
+        if matches!(cause, Cause::Alias) {
+            self.file.unresolved_aliases += 1;
+        }
+
+        let has_many_aliases = self.file.unresolved_aliases > limits::MAX_UNRESOLVED_ALIASES;
+        if self.reads_manifests() || !cause.is_recoverable() || has_many_aliases {
             return Err(unreadable.error);
         }
         self.file.skipped.add(unreadable);

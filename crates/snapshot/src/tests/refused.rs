@@ -271,3 +271,20 @@ fn large_document_is_rejected_only_if_it_has_aliases() {
     assert!(read_error(document("*shared").as_bytes()).contains("limit of 32 MiB"));
     assert!(read_bytes("f", document("{").as_bytes()).is_ok());
 }
+
+#[test]
+fn many_aliases_need_their_anchor() {
+    let document = |anchor: &str, count: usize| {
+        let node = |number| {
+            format!(
+                "- {{apiVersion: v1, kind: Node, metadata: {{name: n{number}, labels: *shared}}}}\n"
+            )
+        };
+        let nodes: String = (0..count).map(node).collect();
+        format!("{LIST}    labels: {anchor} {{a: b}}\n{nodes}kind: List\n")
+    };
+    let count = |text: String| read_bytes("f", text.as_bytes()).unwrap().0.len();
+    assert_eq!(count(document("&shared", 500)), 501);
+    assert_eq!(count(document("", 3)), 1);
+    assert!(read_error(document("", 500).as_bytes()).contains("alias"));
+}
