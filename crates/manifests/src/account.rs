@@ -49,6 +49,8 @@ pub(crate) enum Omission {
     UnknownKind,
     /// Belay has no rules for the kind.
     OtherKind,
+    /// A manifest changes the labels or taints of a Node.
+    Node,
     /// A Job or a CronJob, or a custom resource that creates one.
     Job,
     /// A custom resource has no pod template that Belay can read.
@@ -112,6 +114,7 @@ impl Omission {
             Self::Irrelevant
             | Self::Data
             | Self::OtherKind
+            | Self::Node
             | Self::Job
             | Self::NoTemplate
             | Self::Replaced
@@ -171,6 +174,7 @@ impl Omission {
                 "Kubernetes has no such kind in this apiVersion. Correct the manifest."
             }
             Self::OtherKind => "Belay has no rules for this kind.",
+            Self::Node => "The forecast uses the cluster's Nodes as they are.",
             Self::Job => "The forecast assumes that new Jobs finish before a drain.",
             Self::NoTemplate => "Belay found no pod template that it can read.",
             Self::MissingWorkloadRef => {

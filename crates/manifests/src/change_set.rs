@@ -315,6 +315,7 @@ fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> 
         _ if manifest.lifetime == Lifetime::Temporary => Some(Omission::Irrelevant),
         Content::Uncounted(_) => Some(unread_kind(&id.group, &id.kind)),
         _ if id.has_placeholder() => Some(Omission::File(UnreadFile::Template)),
+        Content::Object(Object::Node(_)) => Some(Omission::Node),
         Content::Workload(sets) if sets.is_empty() => Some(Omission::NoTemplate),
         Content::Workload(sets) => sets
             .iter()

@@ -581,7 +581,10 @@ fn invalid_input_is_an_error_with_its_cause() {
         ),
         (
             "-f",
-            manifest("v1", "Node", "node-1", &json!({})),
+            with(
+                manifest("v1", "Node", "node-1", &json!({})),
+                &json!({"status": {"allocatable": {"cpu": "4"}}}),
+            ),
             "pass the dump to --from",
         ),
         ("-f", deployment("web", 30_000), "at most 20000"),

@@ -30,8 +30,8 @@ fn problem(manifest: &Manifest) -> Option<String> {
         _ if !id.namespace.is_empty() && !is_dns_label(&id.namespace) => {
             "metadata.namespace must consist of lowercase letters, digits and inner hyphens"
         }
-        Content::Object(Object::Node(_)) => {
-            "Nodes cannot be applied; pass the dump to --from and the manifests to -f"
+        Content::Object(Object::Node(node)) if !node.status.allocatable.is_empty() => {
+            "the Node has a status; pass the dump to --from and the manifests to -f"
         }
         Content::Object(_) | Content::Related | Content::Autoscaler(_) if id.name.is_empty() => {
             "metadata.name is required"

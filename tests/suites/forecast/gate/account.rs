@@ -34,6 +34,7 @@ fn each_entry_of_a_directory_is_accounted_for() {
             0,
             Some("no rules"),
         ),
+        ("a.json", object("v1", "Node"), 0, Some("Nodes as they are")),
         ("a.yaml", "# Disabled.\n".to_owned(), 0, Some("no objects")),
         (
             "settings.yaml",
