@@ -67,8 +67,9 @@ const CLUSTER_AUTOSCALER_FLAGS: [(&str, Form); 16] = [
 ];
 
 /// Source: Karpenter, `pkg/operator/options/options.go`.
-const KARPENTER_FLAGS: [(&str, Form); 2] = [
+const KARPENTER_FLAGS: [(&str, Form); 3] = [
     ("feature-gates", Form::FeatureGates),
+    ("ignore-dra-requests", Form::Bool),
     ("preference-policy", Form::PreferencePolicy),
 ];
 
@@ -279,6 +280,7 @@ impl EnvVar {
     fn flag(&self) -> Option<String> {
         match self.literal()? {
             ("FEATURE_GATES", value) => Some(format!("--feature-gates={value}")),
+            ("IGNORE_DRA_REQUESTS", value) => Some(format!("--ignore-dra-requests={value}")),
             ("PREFERENCE_POLICY", value) => Some(format!("--preference-policy={value}")),
             _ => None,
         }

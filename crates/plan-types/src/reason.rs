@@ -142,7 +142,7 @@ reasons! {
     /// Belay may have misread the pod's manifest, for example because of an unknown field. The verdict is `Unknown`.
     UncertainManifest,
     /// The pool fails to add nodes. Cluster Autoscaler reports a backoff, an unhealthy group or instances that did not
-    /// join, or a NodeClaim did not launch or register.
+    /// join, or a NodeClaim did not launch or register. The autoscaler can also ignore the pod's ResourceClaim.
     ScaleUpFailed,
     /// The pod needs a new node, but no pod of Cluster Autoscaler or Karpenter is ready.
     AutoscalerNotReady,

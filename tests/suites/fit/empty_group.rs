@@ -80,6 +80,8 @@ fn node_that_joins_an_empty_group_matches_its_template() {
             .map(|pod| text(&pod["verdict"]))
             .collect();
         ensure!(verdicts == ["DoesNotFit", "NeedsNewNode"], "{fit:#}");
+        let cause = text(&fit["pods"][1]["pendingBecause"][0]["message"]);
+        ensure!(cause.contains("minimum size to 1"), "{fit:#}");
 
         let name = node(ns, 1).await?;
         for app in ["monitor", "small"] {

@@ -105,6 +105,11 @@ impl AutoscalerPods {
         }
     }
 
+    /// Returns whether Karpenter's pod overrides the default, with which it launches no node for a ResourceClaim.
+    pub(super) fn karpenter_reads_claims(&self) -> bool {
+        self.karpenter_flag("--ignore-dra-requests=") == Some("false")
+    }
+
     /// Returns what follows `prefix` in the last flag of Karpenter's pod that has it.
     fn karpenter_flag(&self, prefix: &str) -> Option<&str> {
         let flags = &self.karpenter.as_ref()?.flags;

@@ -27,6 +27,8 @@ pub(crate) struct Stalls {
     pub(crate) node_claims: HashMap<String, String>,
     /// A pod of each autoscaler that has no ready pod.
     pub(crate) autoscalers: BTreeMap<PoolKind, String>,
+    /// Karpenter launches nodes for pods with ResourceClaims.
+    pub(crate) karpenter_reads_claims: bool,
 }
 
 impl Builder {
@@ -38,6 +40,7 @@ impl Builder {
             node_pools: self.failing_pools(overdue),
             node_claims: self.failing_node_claims(overdue),
             autoscalers: self.autoscaler_pods.unready(),
+            karpenter_reads_claims: self.autoscaler_pods.karpenter_reads_claims(),
         }
     }
 

@@ -34,6 +34,9 @@ pub(super) fn of_pod(
         Some(Assignment::NewNode(index)) => {
             let template = scheduler.new_nodes[index].template;
             found.extend(of_new_node(cluster, stalls, template));
+            if !pod.claim_names.is_empty() {
+                found.extend(of_devices(cluster, stalls, template));
+            }
         }
         Some(Assignment::Node(node)) => found.extend(of_node_claim(cluster, stalls, node)),
         None => found.extend(of_undecided_pod(cluster, stalls, result)),
@@ -68,6 +71,32 @@ fn of_new_node(cluster: &Cluster, stalls: &Stalls, template: u32) -> Vec<Because
     }
 
     found
+}
+
+/// Returns why the autoscaler may launch no node from this template for a pod with a ResourceClaim.
+fn of_devices(cluster: &Cluster, stalls: &Stalls, template: u32) -> Option<Because> {
+    let pool = cluster.offers.templates[template as usize].pool;
+    let name = cluster.pool_name(pool);
+    let has_node = cluster
+        .nodes
+        .iter()
+        .any(|node| node.pool == Some(pool) && !node.is_saved);
+
+    let message = match cluster.pools[pool].kind {
+        // Source: Karpenter, `pkg/operator/options/options.go`.
+        PoolKind::NodePool if !stalls.karpenter_reads_claims => {
+            "By default, Karpenter launches no node for a pod with a ResourceClaim, and the input does not show \
+             another setting. Set IGNORE_DRA_REQUESTS=false in Karpenter, or add the node yourself."
+                .to_owned()
+        }
+        // Source: kubernetes/autoscaler, `cluster-autoscaler/docs/dra_support.md`.
+        PoolKind::NodeGroup if !has_node => format!(
+            "Cluster Autoscaler may not grow the empty node group {name} for a ResourceClaim, because most cloud \
+             providers do not describe its devices. Set the group's minimum size to 1."
+        ),
+        PoolKind::NodePool | PoolKind::NodeGroup => return None,
+    };
+    Some(stall(Reason::ScaleUpFailed, Some(name), message))
 }
 
 /// Returns why a NodePool gets no node.

@@ -31,6 +31,13 @@ pub(super) fn template(
         saved.pool,
         saved.display_name()
     )];
+    // Source: kubernetes/autoscaler, `cluster-autoscaler/cloudprovider/aws/README.md`.
+    if saved.node.spec.provider_id.starts_with("aws:") {
+        sentences.push(
+            "Cluster Autoscaler knows the labels and taints of an empty self-managed group only from its node-template tags."
+                .to_owned(),
+        );
+    }
     if saved.has_file_slices && published.slices_for_node(name).is_empty() {
         sentences.push(format!(
             "It has no DRA devices, because no ResourceSlice has spec.nodeName {name}."

@@ -1,6 +1,7 @@
 //! Pods that fit, but that another component keeps Pending.
 
 use super::*;
+use crate::testing::devices::own;
 
 const EARLIER: &str = "2026-12-24T11:50:00Z";
 const JUST_NOW: &str = "2026-12-24T11:59:00Z";
@@ -143,4 +144,36 @@ fn missing_or_slow_provisioner_comes_first() {
             expected,
         );
     }
+}
+
+#[test]
+fn karpenter_launches_no_node_for_a_claim_by_default() {
+    let cases = [
+        (None, Some("IGNORE_DRA_REQUESTS")),
+        (Some("true"), Some("IGNORE_DRA_REQUESTS")),
+        (Some("false"), None),
+    ];
+    for (setting, expected) in cases {
+        let mut env = vec![json!({"name": "PREFERENCE_POLICY", "value": "Respect"})];
+        env.extend(setting.map(|value| json!({"name": "IGNORE_DRA_REQUESTS", "value": value})));
+        let karpenter = json!({"spec": {"containers": [{"name": "controller", "env": env}]},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let scene = Scene::with_classes()
+            .pool("gpu", &json!({}))
+            .node("a", "gpu", &json!({}))
+            .gpus("a", 1)
+            .taken("a", 1)
+            .pod("karpenter", "a", "0", &karpenter)
+            .pending("train", 1, "1", &spec(own("one")));
+        assert_stall(&scene.fit(), expected);
+    }
+}
+
+#[test]
+fn node_group_with_a_node_grows_for_a_claim() {
+    let scene = Scene::with_classes().gpu_node("a", 1).taken("a", 1);
+    assert_stall(
+        &scene.pending("train", 1, "1", &spec(own("one"))).fit(),
+        None,
+    );
 }
