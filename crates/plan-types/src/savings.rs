@@ -45,6 +45,9 @@ pub struct Target {
     /// Whether the lower bound includes the price of blocked nodes.
     #[serde(skip)]
     pub bound_keeps_blocked_nodes: bool,
+    /// Whether a step launches a spot node for a node that is not one.
+    #[serde(skip)]
+    pub moves_to_spot: bool,
     /// Number of pod evictions in all steps.
     pub pod_moves: usize,
     /// Steps in execution order. Each is valid after the earlier ones, and fits within the disruption budgets.

@@ -29,6 +29,7 @@ use belay_simulate::assessment::unusable_input;
 use belay_simulate::builder::{Builder, Projection};
 use belay_simulate::ids::NodeId;
 use belay_simulate::model::Cluster;
+use belay_simulate::model::prices::SPOT;
 use jiff::Timestamp;
 
 use super::{autoscaler, prices};
@@ -260,9 +261,30 @@ fn target(current: &Cluster, steps: Vec<Step>, bound: Option<LowerBound>) -> Tar
         lower_bound_per_hour: bound
             .map(|bound| HourlyPrice::new(bound.per_hour.clamp(0.0, cost_after))),
         bound_keeps_blocked_nodes: bound.is_some_and(|bound| bound.keeps_blocked_nodes),
+        moves_to_spot: moves_to_spot(current, &steps),
         pod_moves: steps.iter().map(|step| step.moves.len()).sum(),
         steps,
     }
+}
+
+/// Returns whether a step launches a spot node for a current node that is not one.
+fn moves_to_spot(current: &Cluster, steps: &[Step]) -> bool {
+    let is_spot = |capacity_type: &str| capacity_type == SPOT;
+    let others: BTreeSet<&str> = current
+        .nodes
+        .iter()
+        .filter(|node| {
+            !node
+                .capacity_type
+                .is_some_and(|it| is_spot(current.text(it)))
+        })
+        .map(|node| current.text(node.name))
+        .collect();
+
+    steps.iter().any(|step| {
+        let mut launched = step.new_nodes.iter().flat_map(|node| &node.capacity_types);
+        launched.any(|it| is_spot(it)) && step.nodes.iter().any(|node| others.contains(&**node))
+    })
 }
 
 /// Returns whether any pod is outside of the system namespaces, and does not belong to its node.

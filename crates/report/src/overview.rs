@@ -146,7 +146,12 @@ fn result_of_steps(savings: &Savings, is_partial: bool) -> String {
     let cost = monthly(after);
     let reduction = reduction(now, after);
     let steps = counted(target.steps.len(), "step");
-    format!("{nodes}: {cost} a month{reduction}, in {steps}.")
+    let spot = if target.moves_to_spot {
+        ", with a move to spot nodes"
+    } else {
+        ""
+    };
+    format!("{nodes}: {cost} a month{reduction}, in {steps}{spot}.")
 }
 
 /// Compares the cost after the last step with the lower bound. Returns `None` if there is no positive bound, or if the

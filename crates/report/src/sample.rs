@@ -129,6 +129,7 @@ impl Sample {
                 cost_per_hour,
                 lower_bound_per_hour: Some(HourlyPrice::new(0.935)),
                 bound_keeps_blocked_nodes: true,
+                moves_to_spot: false,
                 pod_moves: 7,
                 steps,
             },

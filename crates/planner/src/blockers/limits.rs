@@ -34,6 +34,22 @@ pub(super) fn exhausted_for_empty_nodes(cluster: &Cluster, limit: &Limit) -> Blo
     })
 }
 
+/// Describes the first budget that lets the candidate be removed only on its own, if there is one.
+pub(super) fn prevents_merge(context: &PlanContext<'_>, candidate: usize) -> Option<Blocker> {
+    let cluster = context.cluster;
+    let limits = context.limits_for(&[candidate]);
+    let limit = limits
+        .into_iter()
+        .find(|limit| limit.left == 1 && limit.min_size(cluster).is_none())?;
+
+    let single = blocker(cluster, limit, |pool, because| {
+        format!(
+            "the disruption budgets of pool {pool} allow only one removal at a time, so no nodes can merge: {because}"
+        )
+    });
+    Some(single.optional_fix(limit.fix_for_merges(cluster)))
+}
+
 /// Describes a scheduled budget of 0 that will end. Returns `None` for other limits.
 pub(super) fn freeze(cluster: &Cluster, limit: &Limit) -> Option<Blocker> {
     let until = limit.opens_at?;

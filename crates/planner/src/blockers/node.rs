@@ -107,6 +107,14 @@ impl<'a> Blockers<'a> {
         })
     }
 
+    /// Returns the budget that does not allow removing the candidate together with another one.
+    pub(super) fn merge_limit(&self, node: NodeId) -> Option<Blocker> {
+        let Eligibility::InUse(index) = *self.nodes.get(&node)? else {
+            return None;
+        };
+        limits::prevents_merge(&self.in_use, index)
+    }
+
     /// Returns why the candidate's pods have no cheaper place.
     pub(crate) fn obstacle(&self, node: NodeId, simulator: &mut Simulator<'_>) -> Option<Blocker> {
         let Eligibility::InUse(index) = *self.nodes.get(&node)? else {

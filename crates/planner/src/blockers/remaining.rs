@@ -58,6 +58,20 @@ pub(crate) fn explain(
     remaining
 }
 
+/// Returns the `kept` nodes that have no cheaper alternative on their own, and whose budget prevents every merge.
+pub(crate) fn unmerged(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    kept: &[(NodeId, Blocker)],
+) -> Vec<(NodeId, Blocker)> {
+    let nodes = NodePartition::of(cluster, options);
+    let blockers = Blockers::new(cluster, options, Horizon::Eventually, &nodes);
+    kept.iter()
+        .filter(|(_, blocker)| blocker.reason == Reason::NotCheaper)
+        .filter_map(|(node, _)| Some((*node, blockers.merge_limit(*node)?)))
+        .collect()
+}
+
 /// Keeps every node, because the input cannot be searched.
 pub(crate) fn not_searched(cluster: &Cluster, why: &str) -> Vec<(NodeId, Blocker)> {
     cluster

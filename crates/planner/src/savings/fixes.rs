@@ -7,6 +7,7 @@ use belay_simulate::ids::NodeId;
 use belay_simulate::model::Cluster;
 
 use super::optimize::estimate;
+use crate::blockers::remaining::unmerged;
 use crate::blockers::{Blocker, Blockers, Fix, NodePartition};
 use crate::budget::Horizon;
 use crate::candidate::Candidate;
@@ -20,6 +21,8 @@ struct FixGroup<'a> {
     first: &'a Blocker,
     fix: &'a Fix,
     nodes: Vec<NodeId>,
+    /// Only an estimate shows whether the blocker costs anything.
+    needs_savings: bool,
 }
 
 impl FixGroup<'_> {
@@ -38,7 +41,15 @@ pub(super) fn blocker_reports(
     remaining: &[(NodeId, Blocker)],
     has_time: &mut dyn FnMut() -> bool,
 ) -> Vec<BlockerReport> {
+    let unmerged = unmerged(cluster, options, remaining);
+    let mut merges = group_by_fix(&unmerged);
+    merges.retain(|group| group.nodes.len() > 1);
+    for group in &mut merges {
+        group.needs_savings = true;
+    }
+
     let mut groups = group_by_fix(remaining);
+    groups.append(&mut merges);
     groups.sort_by(|one, other| other.cost(cluster).total_cmp(&one.cost(cluster)));
 
     let mut reports = Vec::new();
@@ -52,6 +63,9 @@ pub(super) fn blocker_reports(
             }
         }
 
+        if group.needs_savings && savings_per_hour.is_none() {
+            continue;
+        }
         reports.push(BlockerReport {
             reason: group.first.reason,
             nodes: group
@@ -79,6 +93,7 @@ fn group_by_fix(remaining: &[(NodeId, Blocker)]) -> Vec<FixGroup<'_>> {
             first: blocker,
             fix,
             nodes: Vec::new(),
+            needs_savings: false,
         });
         group.nodes.push(*node);
     }

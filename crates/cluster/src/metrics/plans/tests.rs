@@ -44,6 +44,7 @@ fn leader_reports_the_savings_of_the_commands_and_of_the_target() {
         },
         lower_bound_per_hour: None,
         bound_keeps_blocked_nodes: false,
+        moves_to_spot: false,
         pod_moves: 0,
         steps: Vec::new(),
     };

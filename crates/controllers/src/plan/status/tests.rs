@@ -117,6 +117,7 @@ fn savings(steps: usize, nodes: usize) -> Savings {
             },
             lower_bound_per_hour: Some(HourlyPrice::new(9.0)),
             bound_keeps_blocked_nodes: false,
+            moves_to_spot: false,
             pod_moves: steps * nodes * 10,
             steps: vec![step; steps],
         },

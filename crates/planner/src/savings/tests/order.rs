@@ -106,3 +106,40 @@ fn few_nodes_are_simulated_after_the_deadline() {
         "timed out",
     );
 }
+
+#[test]
+fn budget_of_one_node_is_a_blocker_only_if_a_merge_would_save() {
+    struct Case {
+        budget: &'static str,
+        large_price: f64,
+        is_blocker: bool,
+    }
+    for case in [
+        Case {
+            budget: "10%",
+            large_price: 0.2,
+            is_blocker: true,
+        },
+        Case {
+            budget: "10%",
+            large_price: 0.9,
+            is_blocker: false,
+        },
+        Case {
+            budget: "3",
+            large_price: 0.2,
+            is_blocker: false,
+        },
+    ] {
+        let scene = pool(&json!({"budgets": [{"nodes": case.budget}]}), 6, "2100m")
+            .offer("m4", 4, 0.1, &["a"])
+            .offer("m8", 8, case.large_price, &["a"]);
+        let savings = run(&scene);
+        let reasons: Vec<Reason> = savings.blockers.iter().map(|it| it.reason).collect();
+        assert_eq!(
+            reasons,
+            Vec::from_iter(case.is_blocker.then_some(Reason::DisruptionBudget)),
+            "{savings:#?}"
+        );
+    }
+}
