@@ -191,6 +191,10 @@ items:
   kind: Service
   metadata: {name: web, namespace: shop}
   spec: {selector: {app: web}}
+- apiVersion: v1
+  kind: Service
+  metadata: {name: checkout, namespace: shop}
+  spec: {selector: {app: checkout}}
 - apiVersion: admissionregistration.k8s.io/v1
   kind: ValidatingWebhookConfiguration
   metadata: {name: audit}

@@ -10,6 +10,7 @@ pub enum Operator {
     CloudNativePg,
     KubeVirt,
     Longhorn,
+    OpenShift,
     Rook,
     Strimzi,
     ZalandoPostgres,
@@ -50,6 +51,8 @@ pub struct Instances {
     role_label: &'static str,
     primary: &'static str,
     standby: &'static str,
+    /// How long an evicted primary waits for its clients to disconnect.
+    pub primary_stop_seconds: u64,
     /// The `emptyDir` volumes that have no data of the user.
     pub scratch_volumes: &'static [&'static str],
 }
@@ -93,6 +96,15 @@ impl Requirement {
     }
 }
 
+/// The fields other than its owners that show who created a pod.
+#[derive(Clone, Copy, Debug)]
+pub struct PodIdentity<'a> {
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub labels: &'a BTreeMap<String, String>,
+    pub annotations: &'a BTreeMap<String, String>,
+}
+
 /// The fields that show who created a PodDisruptionBudget.
 #[derive(Clone, Debug)]
 pub struct BudgetIdentity<'a> {
@@ -132,6 +144,8 @@ const CLOUD_NATIVE_PG: Profile = Profile {
         role_label: CNPG_INSTANCE_ROLE,
         primary: "primary",
         standby: "replica",
+        // The default of `spec.smartShutdownTimeout`.
+        primary_stop_seconds: 180,
         scratch_volumes: &["scratch-data", "shm"],
     }),
     workload: None,
@@ -176,6 +190,21 @@ const LONGHORN: Profile = Profile {
     precondition: "Check that every Longhorn volume has a healthy replica on another node",
     fix: "Move the node's volume replicas in Longhorn, or enable its setting Kubernetes Cluster Autoscaler Enabled, \
           which protects only one replica of each volume",
+};
+
+/// Source: openshift/library-go `pkg/operator/staticpod/controller/guard/guard_controller.go`.
+const OPEN_SHIFT: Profile = Profile {
+    name: "OpenShift",
+    owns_budget: |_| false,
+    node_pod_owner: None,
+    server_pod_owner: None,
+    spanning_budgets: None,
+    instances: None,
+    workload: None,
+    requirement: Requirement::None,
+    reaction: "OpenShift recreates a guard pod once its node is uncordoned",
+    precondition: "Check that the other control plane nodes are healthy",
+    fix: "Drain one control plane node at a time",
 };
 
 /// Source: rook/rook `design/ceph/ceph-managed-disruptionbudgets.md`.
@@ -237,10 +266,11 @@ const ZALANDO_POSTGRES: Profile = Profile {
 };
 
 impl Operator {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::CloudNativePg,
         Self::KubeVirt,
         Self::Longhorn,
+        Self::OpenShift,
         Self::Rook,
         Self::Strimzi,
         Self::ZalandoPostgres,
@@ -251,6 +281,7 @@ impl Operator {
             Self::CloudNativePg => &CLOUD_NATIVE_PG,
             Self::KubeVirt => &KUBE_VIRT,
             Self::Longhorn => &LONGHORN,
+            Self::OpenShift => &OPEN_SHIFT,
             Self::Rook => &ROOK,
             Self::Strimzi => &STRIMZI,
             Self::ZalandoPostgres => &ZALANDO_POSTGRES,
@@ -269,6 +300,14 @@ impl Operator {
         Self::ALL
             .into_iter()
             .find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
+    }
+
+    /// Returns the operator that runs a pod for its node, although the pod has no owner.
+    pub fn from_ownerless_pod(pod: &PodIdentity<'_>) -> Option<Self> {
+        let is_guard = pod.namespace.starts_with("openshift-")
+            && pod.name.contains("-guard-")
+            && pod.labels.get("app").is_some_and(|app| app == "guard");
+        is_guard.then_some(Self::OpenShift)
     }
 
     /// Returns the operator whose pods are [`Instances`] if their owner has this API group and kind.

@@ -154,7 +154,7 @@ fn describe(finding: &Finding) -> String {
     if finding.impact.seconds == 0 || finding.impact.awaits_node {
         return name.to_owned();
     }
-    format!("{name} ({})", duration(finding.impact.seconds))
+    format!("{name} ({})", duration(finding.outage().likely()))
 }
 
 /// Lists the findings by their kind, and each workload only under its worst kind. A loss of data is listed in addition.

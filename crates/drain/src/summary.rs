@@ -56,7 +56,12 @@ pub(crate) struct ServiceDowntime {
 impl ServiceDowntime {
     fn row(&self) -> Row {
         let observed = describe_observed(self.observed_seconds, self.ongoing);
-        Row::new([self.service.to_string(), observed, "-".to_owned()])
+        Row::new([
+            self.service.to_string(),
+            observed,
+            "-".to_owned(),
+            "-".to_owned(),
+        ])
     }
 }
 
@@ -76,8 +81,10 @@ pub(crate) struct Downtime {
     /// The workload still has no ready pod.
     pub(crate) ongoing: bool,
     pub(crate) still_below_majority: bool,
-    /// `None` if the forecast expected no recovery.
+    /// The forecast's limit. `None` if it expected no recovery.
     pub(crate) forecast_seconds: Option<u64>,
+    /// The forecast's estimate. `None` in the same case.
+    pub(crate) expected_seconds: Option<u64>,
     /// The outage lasts until a node returns, so the forecast lacks the time of `--exec`.
     #[serde(skip)]
     pub(crate) includes_maintenance: bool,
@@ -109,22 +116,25 @@ impl Downtime {
     }
 
     fn row(&self) -> Row {
-        Row::new([
-            self.workload.to_string(),
-            describe_observed(self.observed_seconds, self.ongoing),
-            self.describe_forecast(),
-        ])
+        let (limit, expected) = match self.forecast_seconds.zip(self.expected_seconds) {
+            _ if self.began_earlier => ("-".to_owned(), "began in an earlier run".to_owned()),
+            None => ("-".to_owned(), "indefinite".to_owned()),
+            Some((limit, expected)) => (
+                self.describe_forecast(limit),
+                self.describe_forecast(expected),
+            ),
+        };
+        let observed = describe_observed(self.observed_seconds, self.ongoing);
+        Row::new([self.workload.to_string(), observed, expected, limit])
     }
 
-    fn describe_forecast(&self) -> String {
-        match self.forecast_seconds {
-            _ if self.began_earlier => "began in an earlier run".to_owned(),
-            None => "indefinite".to_owned(),
-            Some(seconds) if self.includes_maintenance => {
-                format!("{} + maintenance", duration(seconds))
-            }
-            Some(seconds) => duration(seconds),
-        }
+    fn describe_forecast(&self, seconds: u64) -> String {
+        let maintenance = if self.includes_maintenance {
+            " + --exec"
+        } else {
+            ""
+        };
+        format!("{}{maintenance}", duration(seconds))
     }
 }
 
@@ -195,7 +205,7 @@ impl Summary {
             .collect();
         if !rows.is_empty() {
             page.heading("Time without a ready pod", "");
-            page.table(&["WORKLOAD", "OBSERVED", "FORECAST"], "", &rows);
+            page.table(&["WORKLOAD", "OBSERVED", "EXPECTED", "AT MOST"], "", &rows);
         }
     }
 

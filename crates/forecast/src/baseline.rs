@@ -198,6 +198,10 @@ impl Baseline {
 
         let is_known = match self.get(finding, finding.reason) {
             Some(earlier) => earlier.covers(finding),
+            // A version that does not know the operator reports its budget as closed.
+            None if finding.reason == FindingReason::BudgetManagedByOperator => {
+                self.get(finding, FindingReason::BudgetAllowsNone).is_some()
+            }
             // A forecast omits a shortage that a worse one implies.
             None => SHORTAGES
                 .into_iter()

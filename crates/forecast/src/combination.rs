@@ -52,10 +52,8 @@ impl Forecast {
         if part.result == ForecastResult::Blocked {
             self.result = ForecastResult::Blocked;
         }
-        self.estimated_seconds = self
-            .estimated_seconds
-            .zip(part.estimated_seconds)
-            .map(|(first, second)| first + second);
+        self.estimated_seconds = sum(self.estimated_seconds, part.estimated_seconds);
+        self.expected_seconds = sum(self.expected_seconds, part.expected_seconds);
         self.longest_wait = [self.longest_wait.take(), part.longest_wait]
             .into_iter()
             .flatten()
@@ -72,6 +70,10 @@ impl Forecast {
         self.findings.append(&mut part.findings);
         self.warnings.append(&mut part.warnings);
     }
+}
+
+fn sum(first: Option<u64>, second: Option<u64>) -> Option<u64> {
+    Some(first? + second?)
 }
 
 /// A handover keeps a workload available only if it does so with every client.

@@ -49,10 +49,13 @@ pub fn forecast(
     if let Some(selector) = drain.and_then(|drain| drain.pod_selector.as_deref()) {
         select_pods(&mut facts, &model, selector)?;
     }
-    let inventory = Inventory::new(&model, facts.clone());
+    let mut inventory = Inventory::new(&model, facts.clone());
 
     simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
-    let mut forecast = simulation.run(&inventory)?;
+    let mut forecast = match progress {
+        Some(_) => simulation.run(&inventory)?,
+        None => simulation.run_with_estimates(&mut inventory)?,
+    };
     forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);
     // A run in progress needs only its next node, and neither fixes nor warnings about the input.
@@ -64,7 +67,7 @@ pub fn forecast(
         && drain.tries_faster
         && let Some(order) = &simulation.order
     {
-        forecast.schedule.faster = node_order::faster(&inventory, drain, order, &forecast);
+        forecast.schedule.faster = node_order::faster(&mut inventory, drain, order, &forecast);
     }
     dependents::add(&facts, &inventory, &mut forecast);
 
@@ -220,12 +223,9 @@ fn client_warning(drain: &Drain, forecast: &Forecast) -> Option<Warning> {
         ));
     }
 
-    let slow: Vec<&str> = forecast
-        .slow_nodes(drain.maintenance_seconds.unwrap_or(0))
-        .collect();
-    let first = slow.first()?;
-    let message = format!(
-        "Node {first} is assumed to finish, but can take longer than --timeout, which stops the run."
-    );
+    let maintenance_seconds = drain.maintenance_seconds.unwrap_or(0);
+    let risk = forecast.timeout_risk(maintenance_seconds)?;
+    let message = format!("The run is assumed to finish, but {risk}.");
+    let slow = forecast.slow_nodes(maintenance_seconds);
     Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(slow))
 }

@@ -1,13 +1,59 @@
-//! Formats estimated durations. A grace period is a limit, and most pods exit long before it ends.
+//! Estimates durations. A grace period is a limit, and most pods exit long before it ends.
+//!
+//! A second simulation with earlier exits provides the estimates. Results and severities never depend on it.
 
-use belay_decide::evictors::format_duration;
+use std::collections::HashMap;
 
-/// Formats an outage, of which `grace_seconds` are a grace period.
-pub fn outage_length(seconds: u64, grace_seconds: u64) -> String {
-    length(seconds, grace_seconds > seconds / 2)
+use crate::report::{Estimate, FindingReason, Forecast, Harm, WorkloadId};
+
+/// How long a pod is expected to run after its `preStop` sleep. That is the median of 75 evictions on real kubelets.
+pub(crate) const EXIT_SECONDS: u64 = 3;
+
+/// When the pods of a simulation exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exits {
+    /// At the end of the grace period.
+    Latest,
+    /// [`EXIT_SECONDS`] after the `preStop` sleep.
+    Expected,
 }
 
-pub(crate) fn length(seconds: u64, is_limit: bool) -> String {
-    let qualifier = if is_limit { "up to" } else { "about" };
-    format!("{qualifier} {}", format_duration(seconds))
+/// The seconds of one finding's outages with [`Exits::Expected`].
+#[derive(Clone, Copy)]
+pub(crate) struct ExpectedOutage {
+    pub(crate) longest: u64,
+    pub(crate) total: u64,
+}
+
+pub(crate) type ExpectedOutages = HashMap<(WorkloadId, FindingReason), ExpectedOutage>;
+
+/// Returns the outages that end in a forecast with [`Exits::Expected`].
+pub(crate) fn outages(expected: &Forecast) -> ExpectedOutages {
+    let mut outages = ExpectedOutages::new();
+    for finding in &expected.findings {
+        if finding.impact.seconds > 0 && finding.impact.harm != Harm::Endless {
+            let outage = ExpectedOutage {
+                longest: finding.impact.seconds,
+                total: finding.impact.total_seconds,
+            };
+            outages.insert((finding.workload.clone(), finding.reason), outage);
+        }
+    }
+    outages
+}
+
+/// Copies the durations of the drains from a forecast with [`Exits::Expected`].
+pub(crate) fn add_durations(forecast: &mut Forecast, expected: &Forecast) {
+    let within = |expected, limit: Option<u64>| Estimate::new(expected, limit?).expected;
+    forecast.expected_seconds = within(expected.estimated_seconds, forecast.estimated_seconds);
+
+    let by_name: HashMap<&str, Option<u64>> = expected
+        .nodes
+        .iter()
+        .map(|node| (node.name.as_str(), node.estimated_seconds))
+        .collect();
+    for node in &mut forecast.nodes {
+        let seconds = by_name.get(node.name.as_str()).copied().flatten();
+        node.expected_seconds = within(seconds, node.estimated_seconds);
+    }
 }

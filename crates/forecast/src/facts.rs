@@ -57,6 +57,8 @@ pub struct Facts {
     pub is_cluster_assumed: bool,
     /// The input does not show who manages an object, so no command is known to be safe.
     pub lacks_managers: bool,
+    /// The Services were not read, so no workload is known to have one.
+    pub lacks_services: bool,
     /// Set if manifests were applied: the pods that their rollouts cannot start, or preempt.
     pub setbacks: Option<Vec<Setback>>,
 }
@@ -129,10 +131,12 @@ pub struct Workload {
     pub injectors: Vec<String>,
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
+    /// A claim that every replica would mount, and that is not in the input.
+    pub unread_claim: Option<String>,
     /// How many of an operator's instances have a claim. That includes an instance whose pod is missing.
     pub instances_with_claims: usize,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
-    /// Never set for a workload that [keeps data](Self::keeps_data).
+    /// Never set for a workload that [keeps data](Self::keeps_data) or [has opted out](Self::is_opted_out).
     pub opt_in: Option<HandoverFacts>,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
@@ -153,6 +157,8 @@ pub struct Workload {
     pub is_recreated: bool,
     /// The pods are a well-known database, broker or cache, so a second copy would split their data.
     pub keeps_data: bool,
+    /// The workload has the annotation `belay.dev/handover: "Off"`, which indicates that two pods must not run together.
+    pub is_opted_out: bool,
     /// An annotation or a HandoverPolicy already enables `opt_in`, so only the webhook is missing.
     pub has_opted_in: bool,
     pub autoscaler: Option<Autoscaler>,

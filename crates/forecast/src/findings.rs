@@ -38,24 +38,6 @@ pub(crate) struct Description {
     pub(crate) fix: String,
 }
 
-/// The length of one shortage.
-#[derive(Clone, Copy)]
-pub(crate) struct Downtime {
-    pub(crate) seconds: u64,
-    /// The part in which the replacement waits for the grace period of the old pod, after its `preStop` sleep.
-    pub(crate) grace_seconds: u64,
-}
-
-impl Downtime {
-    /// Describes a shortage whose length depends only on how much of its grace period a pod uses.
-    pub(crate) fn between(shortest: u64, longest: u64) -> Self {
-        Self {
-            seconds: longest,
-            grace_seconds: longest.saturating_sub(shortest),
-        }
-    }
-}
-
 /// All occurrences of one problem of one workload.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Default)]
@@ -72,8 +54,6 @@ struct Occurrences {
     budget: Option<BudgetIndex>,
     /// The longest time with too few ready pods.
     down_seconds: u64,
-    /// The longest such time if pods exit at the start of their grace period.
-    seconds_without_grace: u64,
     /// The number of shortages in the simulation.
     times: u32,
     /// The total length of those that end.
@@ -88,23 +68,9 @@ struct Occurrences {
 }
 
 impl Occurrences {
-    fn keep_longest(&mut self, downtime: Downtime) {
-        let without_grace = downtime.seconds.saturating_sub(downtime.grace_seconds);
-        self.down_seconds = self.down_seconds.max(downtime.seconds);
-        self.seconds_without_grace = self.seconds_without_grace.max(without_grace);
-    }
-
     /// Returns the longest time with too few ready pods, or `None` if that does not end.
     fn longest_downtime(&self) -> Option<u64> {
         (!self.never_recovers).then_some(self.down_seconds)
-    }
-
-    fn grace_seconds(&self) -> u64 {
-        if self.never_recovers {
-            0
-        } else {
-            self.down_seconds - self.seconds_without_grace
-        }
     }
 }
 
@@ -156,14 +122,14 @@ impl Findings {
         key: Key,
         nodes: impl Iterator<Item = NodeIndex>,
         fewest: u32,
-        downtime: Downtime,
+        seconds: u64,
     ) {
         let (_, reason) = key;
         let entry = self.record(key, reason.severity(), false);
         if !entry.is_certain {
             entry.nodes.extend(nodes);
             entry.guaranteed = Some(entry.guaranteed.map_or(fewest, |other| other.min(fewest)));
-            entry.keep_longest(downtime);
+            entry.down_seconds = entry.down_seconds.max(seconds);
         }
     }
 
@@ -206,13 +172,13 @@ impl Findings {
     }
 
     /// Records how long a workload had too few ready pods. `None` means that this did not end.
-    pub(crate) fn add_downtime(&mut self, key: Key, downtime: Option<Downtime>) {
+    pub(crate) fn add_downtime(&mut self, key: Key, seconds: Option<u64>) {
         let entry = self.entries.entry(key).or_default();
         entry.times += 1;
-        match downtime {
-            Some(downtime) => {
-                entry.total_seconds += downtime.seconds;
-                entry.keep_longest(downtime);
+        match seconds {
+            Some(seconds) => {
+                entry.total_seconds += seconds;
+                entry.down_seconds = entry.down_seconds.max(seconds);
             }
             None => entry.never_recovers = true,
         }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::eviction::Treatment;
 use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, PodIndex};
 
-use crate::findings::{Downtime, Findings};
+use crate::findings::Findings;
 use crate::inventory::Inventory;
 use crate::report::{ClientSettings, FindingReason, ReadyPods, WorkloadId};
 
@@ -81,7 +81,7 @@ impl Guarantees<'_> {
     }
 
     /// Estimates a shortage in which the pods are evicted together.
-    fn downtime(&self, pods: &[PodIndex], reason: FindingReason, fewest: u32) -> Downtime {
+    fn downtime(&self, pods: &[PodIndex], reason: FindingReason, fewest: u32) -> u64 {
         let inventory = self.inventory;
         let required = match inventory.majority(inventory.pod(pods[0]).workload) {
             Some(majority) if reason == FindingReason::QuorumLost => majority,
@@ -94,21 +94,14 @@ impl Guarantees<'_> {
             1
         };
 
-        let longest = pods
-            .iter()
-            .map(|pod| self.replacement_seconds(*pod, self.longest_stop_seconds(*pod), turns))
+        pods.iter()
+            .map(|pod| self.replacement_seconds(*pod, self.stop_seconds(*pod), turns))
             .max()
-            .unwrap_or(0);
-        let shortest = pods
-            .iter()
-            .map(|pod| self.replacement_seconds(*pod, inventory.shortest_stop_seconds(*pod), turns))
-            .max()
-            .unwrap_or(0);
-        Downtime::between(shortest, longest)
+            .unwrap_or(0)
     }
 
-    /// Returns the pod's grace period, or the time after which the client no longer waits for it if that is shorter.
-    fn longest_stop_seconds(&self, pod: PodIndex) -> u64 {
+    /// Returns how long the pod terminates, or the time after which the client no longer waits for it if that is shorter.
+    fn stop_seconds(&self, pod: PodIndex) -> u64 {
         let model = self.inventory.model;
         let limit = match self.client.name.strategy.max_grace_seconds {
             Some(seconds) => Some(u64::from(seconds)),
@@ -117,7 +110,10 @@ impl Guarantees<'_> {
                 .and_then(|node| self.client.forced_after(model, node))
                 .or(self.client.timeout_seconds),
         };
-        u64::from(self.inventory.pod(pod).grace_seconds).min(limit.unwrap_or(u64::MAX))
+        let role = self.inventory.pod(pod).role;
+        self.inventory
+            .stop_seconds(pod, role)
+            .min(limit.unwrap_or(u64::MAX))
     }
 
     /// Estimates the time from an eviction until this many replacements have started, one after another.

@@ -1,6 +1,6 @@
 //! Orders findings by the harm that they do, and decides which of them a summary can fold.
 //!
-//! Within a severity, what the whole cluster needs comes first, and then the longest outage without its grace period.
+//! Within a severity, what the whole cluster needs comes first, and then the longest expected outage.
 //! A summary folds the platform's workloads that recover, and restarts of up to a minute of workloads without a
 //! Service. It never folds the downtime of DNS or a lost quorum.
 
@@ -86,7 +86,7 @@ pub(crate) fn sort(findings: &mut [Finding]) {
             finding.severity,
             cluster_role,
             impact.harm,
-            Reverse(impact.seconds.saturating_sub(impact.grace_seconds)),
+            Reverse(finding.outage().likely()),
             impact.role,
             finding.reason,
         )

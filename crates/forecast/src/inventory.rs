@@ -10,7 +10,7 @@ use belay_core::drainability::{Blocker, Drainability};
 use belay_core::eviction::{
     ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment,
 };
-use belay_core::operators::{Operator, spans_deployments};
+use belay_core::operators::{Operator, Role, spans_deployments};
 use belay_core::quorum;
 use belay_objects::VmEviction;
 use belay_simulate::drain::{BudgetCounts, DrainModel, PodIndex};
@@ -20,6 +20,7 @@ use jiff::Timestamp;
 
 use crate::applications::Applications;
 use crate::budgets::Budgets;
+use crate::estimates::{EXIT_SECONDS, Exits, ExpectedOutages};
 use crate::facts::{
     ActiveHold, ControlPlane, Facts, LoadBalancers, PodFacts, Storage, Webhook, Workload,
     WorkloadKind,
@@ -44,6 +45,7 @@ pub(crate) struct Inventory<'a> {
     pub(crate) can_surge: bool,
     pub(crate) is_cluster_assumed: bool,
     pub(crate) lacks_managers: bool,
+    pub(crate) lacks_services: bool,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) applications: Applications,
     /// The workloads that every new pod can need: the cluster's DNS, and the webhooks that fail closed.
@@ -56,6 +58,9 @@ pub(crate) struct Inventory<'a> {
     pub(crate) kubectl: String,
     /// Set if manifests were applied.
     pub(crate) setbacks: Option<Vec<Setback>>,
+    /// Empty if the forecast needs no estimates.
+    pub(crate) expected_outages: ExpectedOutages,
+    exits: Exits,
     /// See [`Facts::closed_at_start`].
     closed_at_start: Option<BTreeSet<String>>,
     /// Built on first use, because the inventory of a trial never needs it.
@@ -125,12 +130,15 @@ impl<'a> Inventory<'a> {
             can_surge: facts.can_surge,
             is_cluster_assumed: facts.is_cluster_assumed,
             lacks_managers: facts.lacks_managers,
+            lacks_services: facts.lacks_services,
             workloads,
             webhooks: facts.webhooks,
             control_plane: facts.control_plane,
             load_balancers: facts.load_balancers,
             karpenter_minor: facts.karpenter_minor,
             setbacks: facts.setbacks,
+            expected_outages: ExpectedOutages::new(),
+            exits: Exits::Latest,
             closed_at_start: facts.closed_at_start,
             kubectl: format!("kubectl{}", facts.kubectl_flags),
             workload_indexes: OnceCell::new(),
@@ -226,6 +234,11 @@ impl<'a> Inventory<'a> {
                 NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task,
             ) => false,
         }
+    }
+
+    /// Returns whether the pod's controller recreates it only on its own node.
+    pub(crate) fn belongs_to_node(&self, pod: PodIndex) -> bool {
+        *self.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::BelongsToNode)
     }
 
     /// Returns the outcome of a pod that is not [replaced](Self::is_replaced) after its removal.
@@ -471,15 +484,35 @@ impl<'a> Inventory<'a> {
         format!("{}/{}", self.workload_of(pod).namespace, self.pod(pod).name)
     }
 
+    /// Runs a simulation with [`Exits::Expected`].
+    pub(crate) fn with_expected_exits<T>(&mut self, simulate: impl FnOnce(&Self) -> T) -> T {
+        self.exits = Exits::Expected;
+        let result = simulate(self);
+        self.exits = Exits::Latest;
+        result
+    }
+
+    /// Returns how long the pod is assumed to take to terminate, if it has this role at that time.
+    pub(crate) fn stop_seconds(&self, pod: PodIndex, role: Option<Role>) -> u64 {
+        let facts = self.pod(pod);
+        let grace = u64::from(facts.grace_seconds);
+        if self.exits == Exits::Latest || facts.termination.is_stuck() {
+            return grace;
+        }
+
+        let operator = self.workload_of(pod).instance_operator();
+        let instances = operator.and_then(|operator| operator.profile().instances);
+        let shutdown = match instances {
+            Some(instances) if role == Some(Role::Primary) => instances.primary_stop_seconds,
+            _ => EXIT_SECONDS,
+        };
+        grace.min(self.shortest_stop_seconds(pod) + shutdown)
+    }
+
     /// Returns how long the pod certainly takes to terminate. The kubelet ends a hook when the grace period ends.
     pub(crate) fn shortest_stop_seconds(&self, pod: PodIndex) -> u64 {
         let facts = self.pod(pod);
         u64::from(facts.sleep_seconds.min(facts.grace_seconds))
-    }
-
-    /// Returns the least time from the pod's eviction until a replacement that waits for its exit is ready.
-    pub(crate) fn shortest_restart_seconds(&self, pod: PodIndex) -> u64 {
-        self.shortest_stop_seconds(pod) + self.startup_seconds(pod)
     }
 
     /// Returns whether the pod's replacement cannot start before the pod is gone.

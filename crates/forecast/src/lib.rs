@@ -40,7 +40,6 @@ pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use changes::handover_notes;
 pub use clients::{client_of_annotations, clients_of_nodes};
 pub use engine::forecast;
-pub use estimates::outage_length;
 pub use facts::{
     ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, HandoverFacts, LoadBalancers, OPT_IN,
     OnlyCopy, PodFacts, RoleService, Storage, Termination, Webhook, Workload, WorkloadKind,
@@ -48,8 +47,8 @@ pub use facts::{
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
-    AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Finding, FindingReason,
-    Fold, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location, LongestWait,
-    MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover, PlannedPod,
-    PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
+    AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Estimate, Finding,
+    FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location,
+    LongestWait, MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover,
+    PlannedPod, PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
 };

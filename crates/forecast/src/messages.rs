@@ -8,10 +8,9 @@ use belay_decide::evictors::format_duration;
 use belay_decide::policy::Mode;
 use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
-use crate::estimates::outage_length;
 use crate::facts::{OnlyCopy, Termination, Workload, WorkloadKind};
 use crate::inventory::Inventory;
-use crate::report::{FindingReason, ReadyPods, WorkloadId};
+use crate::report::{Estimate, FindingReason, ReadyPods, WorkloadId};
 
 /// Added to a StatefulSet's shortage in an outage, if the shortage ends.
 pub(crate) const STATEFUL_SET_OUTAGE: &str =
@@ -402,9 +401,7 @@ pub(crate) struct Shortage {
     pub(crate) reason: FindingReason,
     pub(crate) ready: ReadyPods,
     /// `None` if it does not end. It excludes a drained node's upgrade, unless the query specifies how long that takes.
-    pub(crate) seconds: Option<u64>,
-    /// The part of that time which is a grace period.
-    pub(crate) grace_seconds: u64,
+    pub(crate) length: Option<Estimate>,
     pub(crate) times: u32,
     /// No budget or handover prevents it.
     pub(crate) is_unguarded: bool,
@@ -421,7 +418,7 @@ impl Shortage {
         let ReadyPods { fewest, of } = self.ready;
         let mut sentences = vec![self.summary(inventory)];
 
-        if self.times > 1 && self.seconds.is_some() {
+        if self.times > 1 && self.length.is_some() {
             let cause = if of > 1 {
                 "its pods are evicted at different times"
             } else {
@@ -481,12 +478,7 @@ impl Shortage {
         } else {
             ""
         };
-        let time = self.seconds.map(|seconds| {
-            format!(
-                "for {}{upgrade}",
-                outage_length(seconds, self.grace_seconds)
-            )
-        });
+        let time = self.length.map(|length| format!("for {length}{upgrade}"));
 
         match (limit, time) {
             (Some(limit), Some(time)) => {

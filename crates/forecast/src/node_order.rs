@@ -152,9 +152,9 @@ fn rank(inventory: &Inventory<'_>, name: &String, mut pods: Vec<PodIndex>) -> Ra
 }
 
 /// Tries twice the requested `--parallel`, or a quarter of the nodes if that is more, but at most all nodes. Returns
-/// that value and its duration if it saves more than a fifth of the time, and the result is [no worse](is_no_worse).
+/// that value and the seconds that it is expected to save if that is more than a fifth of the time, and the result is [no worse](is_no_worse).
 pub(crate) fn faster(
-    inventory: &Inventory<'_>,
+    inventory: &mut Inventory<'_>,
     drain: &Drain,
     order: &NodeOrder,
     current: &Forecast,
@@ -165,7 +165,7 @@ pub(crate) fn faster(
         .saturating_mul(2)
         .max(nodes.div_ceil(4))
         .min(nodes);
-    let before = current.estimated_seconds?;
+    let before = current.expected_seconds?;
     if higher <= drain.settings(inventory.model).parallel {
         return None;
     }
@@ -174,11 +174,16 @@ pub(crate) fn faster(
         parallel: Some(IntOrPercent::Int(higher)),
         ..drain.clone()
     };
-    let forecast = forecast_drains(inventory, &faster_drain, Some(order));
-    let after = forecast.estimated_seconds?;
+    let simulate =
+        |inventory: &Inventory<'_>| forecast_drains(inventory, &faster_drain, Some(order));
+    let after = inventory.with_expected_exits(simulate).estimated_seconds?;
+    if after * 5 >= before * 4 {
+        return None;
+    }
 
-    let is_better = is_no_worse(&forecast, current) && after * 5 < before * 4;
-    is_better.then_some((higher, after))
+    let forecast = simulate(inventory);
+    let is_safe = forecast.result == current.result && is_no_worse(&forecast, current);
+    is_safe.then_some((higher, before - after))
 }
 
 /// Returns whether no finding is new or worse, for example by a longer or an additional outage. Ignores warnings.

@@ -1,5 +1,6 @@
 //! The result of a forecast, which `belay forecast -o json` prints.
 
+mod estimate;
 mod handovers;
 mod impact;
 mod input;
@@ -8,12 +9,14 @@ mod workload_id;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_decide::evictors::EvictionClient;
+use belay_core::wording::list_at_most;
+use belay_decide::evictors::{EvictionClient, format_duration};
 use belay_plan_types::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::de::value::StrDeserializer;
 use serde::{Deserialize, Serialize};
 
+pub use self::estimate::Estimate;
 pub use self::handovers::{
     BudgetOverrides, Handovers, PlannedHandover, PlannedPod, PlannedPrePull,
 };
@@ -21,7 +24,9 @@ pub use self::impact::{Course, Fold, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
-use crate::estimates;
+
+/// The longest wait for a pod that the result does not point out.
+const USUAL_WAIT_SECONDS: u64 = 5 * 60;
 
 /// What happens if the nodes are drained or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -39,8 +44,11 @@ pub struct Forecast {
     /// Duration of all drains if every pod uses its whole grace period. Omitted if a drain is blocked, and for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<u64>,
-    /// The pod that a drain waits for longest. Omitted if no drain waits for more than 5 minutes.
+    /// Duration of all drains if every pod exits 3 seconds after its `preStop` sleep. Omitted if there is no such estimate.
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_seconds: Option<u64>,
+    /// The pod that a drain waits for longest. Omitted if no drain waits for more than 5 minutes.
+    #[serde(skip_serializing_if = "is_usual_wait")]
     pub longest_wait: Option<LongestWait>,
     /// The eviction client that was assumed. Omitted for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,9 +108,17 @@ pub struct LongestWait {
     /// The busy rule that is assumed to hold the pod until its deadline. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub busy_rule: Option<String>,
-    /// The pod has a long grace period, and can exit much earlier.
-    #[serde(skip)]
-    pub is_limit: bool,
+}
+
+impl LongestWait {
+    pub fn is_usual(&self) -> bool {
+        self.seconds <= USUAL_WAIT_SECONDS
+    }
+}
+
+#[expect(clippy::ref_option, reason = "serde passes the field by reference")]
+fn is_usual_wait(wait: &Option<LongestWait>) -> bool {
+    wait.as_ref().is_none_or(LongestWait::is_usual)
 }
 
 impl Forecast {
@@ -114,11 +130,10 @@ impl Forecast {
             .unwrap_or_default()
     }
 
-    /// Describes [`Self::estimated_seconds`], as "about 2 min". If a long grace period decides it, it is only a limit.
-    pub fn estimated_length(&self) -> Option<String> {
-        let is_limit = self.longest_wait.as_ref().is_some_and(|wait| wait.is_limit);
-        let seconds = self.estimated_seconds?;
-        Some(estimates::length(seconds, is_limit))
+    /// Returns the duration of all drains. `None` if a drain is blocked, and for an outage.
+    pub fn duration(&self) -> Option<Estimate> {
+        let limit = self.estimated_seconds?;
+        Some(Estimate::new(self.expected_seconds, limit))
     }
 
     /// Returns the findings that are not accepted.
@@ -127,7 +142,7 @@ impl Forecast {
     }
 
     /// Returns the nodes whose drain or maintenance can take longer than the client's timeout, which limits each separately.
-    pub fn slow_nodes(&self, maintenance_seconds: u64) -> impl Iterator<Item = &str> {
+    pub(crate) fn slow_nodes(&self, maintenance_seconds: u64) -> impl Iterator<Item = &str> {
         let timeout = self
             .evictor
             .as_ref()
@@ -137,6 +152,28 @@ impl Forecast {
             _ => false,
         };
         self.nodes.iter().filter(is_slow).map(|node| &*node.name)
+    }
+
+    /// Describes the [slow nodes](Self::slow_nodes), if there is one, as a clause without a period.
+    pub fn timeout_risk(&self, maintenance_seconds: u64) -> Option<String> {
+        let slow: Vec<&str> = self.slow_nodes(maintenance_seconds).collect();
+        if slow.is_empty() {
+            return None;
+        }
+
+        let noun = if slow.len() == 1 { "node" } else { "nodes" };
+        let nodes = list_at_most(&slow, 3);
+        let risk = format!("{noun} {nodes} can take longer than --timeout");
+        // A slow maintenance does not depend on any pod.
+        let has_slow_drain = self.slow_nodes(0).next().is_some();
+        Some(match &self.longest_wait {
+            Some(wait) if has_slow_drain => format!(
+                "{risk}; the longest wait is for pod {}, at most {}",
+                wait.pod,
+                format_duration(wait.seconds)
+            ),
+            _ => risk,
+        })
     }
 
     /// Returns the findings that explain the result, including the accepted and omitted ones.
@@ -256,9 +293,12 @@ pub struct NodeForecast {
     pub result: NodeResult,
     /// When the node is cordoned, in seconds from the start of the forecast. 0 for an outage.
     pub start_seconds: u64,
-    /// Estimated duration of the drain or the recovery. Omitted if the result is `Blocked` or `Degraded`.
+    /// Duration of the drain or the recovery if every pod uses its whole grace period. Omitted if the result is `Blocked` or `Degraded`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<u64>,
+    /// That duration if every pod exits 3 seconds after its `preStop` sleep. Omitted if there is no such estimate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_seconds: Option<u64>,
     /// The pods on the node at that time, except DaemonSet, static and finished pods, sorted by name.
     pub pods: Vec<PodForecast>,
 }
@@ -314,7 +354,7 @@ pub enum PodOutcome {
     Waits,
     /// The pod is removed, and its replacement is rejected or finds no node.
     Pending,
-    /// The pod is removed, and nothing recreates it.
+    /// The pod is removed, and nothing recreates it on another node.
     Lost,
     /// The pod is still on its node when the eviction client gives up or forces its removal.
     Blocked,
@@ -341,6 +381,9 @@ pub struct Finding {
     /// How many pods of the workload remain ready. Omitted if the finding is not about a workload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<ReadyPods>,
+    /// Duration of the longest outage if every pod exits 3 seconds after its `preStop` sleep. Omitted if there is no outage that ends, or no such estimate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_seconds: Option<u64>,
     /// The Helm release, Argo CD Application, Flux object, operator or provider that owns the object. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub managed_by: Option<String>,
@@ -398,6 +441,17 @@ impl Finding {
         self.fix.lines().filter(|line| line.starts_with("kubectl"))
     }
 
+    /// Returns the length of the longest outage. It is 0 if there is none that ends.
+    pub fn outage(&self) -> Estimate {
+        Estimate::new(self.expected_seconds, self.impact.seconds)
+    }
+
+    /// Returns the sum of the outages that end.
+    pub fn total_outage(&self) -> Estimate {
+        let impact = self.impact;
+        Estimate::new(impact.expected_total_seconds, impact.total_seconds)
+    }
+
     /// Returns whether the manifests' own pods cannot start.
     pub(crate) fn is_failed_rollout(&self) -> bool {
         self.impact.is_immediate && self.reason != FindingReason::Preempted
@@ -422,6 +476,7 @@ impl Finding {
             opt_in: None,
             certain: true,
             ready: None,
+            expected_seconds: None,
             managed_by: None,
             dependents: Vec::new(),
             accepted: false,

@@ -260,6 +260,7 @@ impl<'a> Run<'a> {
             result,
             start_seconds: self.now,
             estimated_seconds: None,
+            expected_seconds: None,
             pods: rows,
         });
         pods

@@ -19,7 +19,7 @@ use crate::report::{
     NodeSchedule,
 };
 use crate::run::{Afterward, DrainTimes, NodeOrder, Run};
-use crate::{node_pools, rollout};
+use crate::{estimates, node_pools, rollout};
 
 /// What all simulations of one forecast share.
 pub(crate) struct Simulation<'a> {
@@ -49,6 +49,20 @@ impl Simulation<'_> {
             Query::Drain(drain) => Ok(forecast_drains(inventory, drain, self.order.as_ref())),
             Query::Outage(outage) => forecast_outages(inventory, outage),
         }
+    }
+
+    /// Like [`Self::run`], but each duration also has an estimate.
+    pub(crate) fn run_with_estimates(
+        &self,
+        inventory: &mut Inventory<'_>,
+    ) -> Result<Forecast, NotFound> {
+        // The messages of the findings state the estimates, so those must exist first.
+        let expected = inventory.with_expected_exits(|inventory| self.run(inventory))?;
+        inventory.expected_outages = estimates::outages(&expected);
+
+        let mut forecast = self.run(inventory)?;
+        estimates::add_durations(&mut forecast, &expected);
+        Ok(forecast)
     }
 
     pub(crate) fn adds_nodes(&self) -> bool {
@@ -342,6 +356,7 @@ fn empty_forecast(inventory: &Inventory<'_>, result: ForecastResult) -> Forecast
     Forecast {
         result,
         estimated_seconds: None,
+        expected_seconds: None,
         longest_wait: None,
         source: String::new(),
         version: env!("CARGO_PKG_VERSION"),

@@ -121,12 +121,14 @@ impl Cluster {
             self.facts.pods.push(facts);
         }
         let replicas = (kind != WorkloadKind::Job).then_some(nodes.len() as u32);
+        let services = Vec::from_iter((kind == WorkloadKind::Deployment).then(|| name.to_owned()));
         let (namespace, name) = ("shop".to_owned(), name.to_owned());
         self.facts.workloads.push(Workload {
             kind,
             namespace,
             name,
             replicas,
+            services,
             ..Workload::default()
         });
         self

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::IntOrPercent;
 pub use belay_forecast::PlannedHandover;
 use belay_forecast::{
-    BudgetOverrides, Drain, EvictionClient, Facts, Finding, FindingReason, Forecast, Harm,
-    NodeSelection, Progress, Query, RoleService, Severity, Workload, WorkloadId,
+    BudgetOverrides, Drain, Estimate, EvictionClient, Facts, Finding, FindingReason, Forecast,
+    Harm, NodeSelection, Progress, Query, RoleService, Severity, Workload, WorkloadId,
 };
 use belay_snapshot::Cluster;
 use serde::Serialize;
@@ -87,8 +87,8 @@ pub struct DrainPlan {
     pub unknown_skips: Vec<WorkloadId>,
     /// Problems with the arguments, as clauses without a period.
     pub warnings: Vec<String>,
-    /// For each workload with downtime, the total seconds without a ready pod. `None` if it does not recover.
-    pub downtime: BTreeMap<WorkloadId, Option<u64>>,
+    /// For each workload with downtime, the total time without a ready pod. `None` if it does not recover.
+    pub downtime: BTreeMap<WorkloadId, Option<Estimate>>,
 }
 
 impl DrainPlan {
@@ -159,11 +159,7 @@ pub fn plan(
     let moved: BTreeSet<&WorkloadId> = pods.map(|pod| &pod.workload).collect();
     role_services.retain(|role| moved.contains(&role.workload));
 
-    let warnings = forecast
-        .slow_nodes(0)
-        .map(|node| format!("the drain of node {node} can take longer than --timeout"))
-        .take(3)
-        .collect();
+    let warnings = Vec::from_iter(forecast.timeout_risk(0));
     let unknown_skips = query
         .skipped
         .iter()
@@ -248,7 +244,7 @@ fn skipped_handovers(forecast: &Forecast, mut unreported: Exclusions) -> Vec<Ski
     skipped
 }
 
-fn downtime(forecast: &Forecast) -> BTreeMap<WorkloadId, Option<u64>> {
+fn downtime(forecast: &Forecast) -> BTreeMap<WorkloadId, Option<Estimate>> {
     let reasons = [
         FindingReason::NoReplicaLeft,
         FindingReason::WebhookLosesBackends,
@@ -257,11 +253,11 @@ fn downtime(forecast: &Forecast) -> BTreeMap<WorkloadId, Option<u64>> {
         .findings
         .iter()
         .filter(|finding| reasons.contains(&finding.reason))
-        .map(|finding| (finding.workload.clone(), downtime_seconds(finding)))
+        .map(|finding| (finding.workload.clone(), total_outage(finding)))
         .collect()
 }
 
 /// Returns `None` if the workload does not recover.
-fn downtime_seconds(finding: &Finding) -> Option<u64> {
-    (finding.impact.harm != Harm::Endless).then_some(finding.impact.total_seconds)
+fn total_outage(finding: &Finding) -> Option<Estimate> {
+    (finding.impact.harm != Harm::Endless).then(|| finding.total_outage())
 }

@@ -38,7 +38,7 @@ use belay_core::duration::{grace_period, saturating_seconds};
 use belay_decide::policy::evictor_matches;
 use belay_forecast::{EvictionClient, Facts, LoadBalancers, PodFacts};
 use belay_objects::autoscaler_flags::karpenter_minor;
-use belay_objects::{EvictionHold, Object, Pod, ServiceRef};
+use belay_objects::{EvictionHold, Object, Pod, RelatedKind, ServiceRef};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
 use belay_snapshot::{Cluster, PART_OF_LABEL, Related};
@@ -340,6 +340,7 @@ impl<'a> FactsBuilder<'a> {
             load_balancers: self.load_balancers,
             karpenter_minor: self.karpenter_minor,
             service_clients: self.service_clients,
+            lacks_services: !self.related.has_read(RelatedKind::Service),
             has_config_maps: header.has_config_maps,
             missing_pods,
             ..Facts::default()
@@ -365,7 +366,7 @@ impl<'a> FactsBuilder<'a> {
         // These steps read or overwrite the decisions above.
         holds::apply(&self.active_holds, now, is_time_known, &mut facts);
         self.pinned
-            .apply(installation, &self.claims, &self.handovers, now, &mut facts);
+            .apply(installation, &self.claims, now, &mut facts);
         if let Some(standalone) = self.standalone {
             standalone.apply(&self.handovers, installation, &self.claims, &mut facts);
         }

@@ -12,6 +12,7 @@ use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use belay_core::eviction::{Controller, OwnerRef};
 use belay_core::labels::{LEGACY_ZONE, ZONE};
 use belay_core::managers::{self, Manager};
+use belay_core::operators::PodIdentity;
 use belay_core::{node_group, node_pool};
 use jiff::Timestamp;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -136,7 +137,13 @@ impl Meta {
             kind: &owner.kind,
             is_controller: owner.controller,
         });
-        Controller::new(&self.annotations.0, owners)
+        let pod = PodIdentity {
+            namespace: &self.namespace,
+            name: &self.name,
+            labels: &self.labels,
+            annotations: &self.annotations.0,
+        };
+        Controller::new(&pod, owners)
     }
 }
 

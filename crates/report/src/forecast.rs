@@ -142,7 +142,14 @@ fn write_nodes(page: &mut Page, forecast: &Forecast) {
     } else {
         "Nodes"
     };
-    let head = [name_header(forecast), "RESULT", "START", "DURATION", "PODS"];
+    let head = [
+        name_header(forecast),
+        "RESULT",
+        "EXPECTED",
+        "AT MOST",
+        "LATEST START",
+        "PODS",
+    ];
     let rows: Vec<Row> = forecast.nodes.iter().map(node_row).collect();
 
     page.gap();
@@ -159,8 +166,9 @@ fn node_row(node: &NodeForecast) -> Row {
     let cells = [
         node.name.clone(),
         format!("{:?}", node.result),
-        duration(node.start_seconds),
+        optional_duration(node.expected_seconds),
         optional_duration(node.estimated_seconds),
+        duration(node.start_seconds),
         node.pods.len().to_string(),
     ];
     Row::new(cells).with_tone(1, tone)

@@ -46,6 +46,10 @@ pub struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ForecastHeader {
+    /// The version of Belay that reduced the objects to the fields that it reads. Versions up to 0.6.0 omit it. An
+    /// older version that rewrites a snapshot drops this field together with the other fields that it does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written_by: Option<String>,
     /// The related kinds that were read, including those with no objects.
     #[serde(default)]
     pub read: BTreeSet<String>,
@@ -64,6 +68,17 @@ pub struct ForecastHeader {
     /// Whether the input had ConfigMaps that pods use, and `used_services` includes the addresses of all of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_config_maps: bool,
+}
+
+impl ForecastHeader {
+    /// Creates an empty header for objects that this version has read from their source.
+    pub fn current() -> Self {
+        Self {
+            written_by: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            has_security_contexts: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// A pod whose eviction a busy rule holds.

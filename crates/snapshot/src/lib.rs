@@ -216,8 +216,7 @@ impl Cluster {
     pub fn from_objects(objects: &[Object]) -> Result<Self, Cause> {
         let forecast = ForecastHeader {
             read: RelatedKind::ALL.map(|kind| kind.name().to_owned()).into(),
-            has_security_contexts: true,
-            ..ForecastHeader::default()
+            ..ForecastHeader::current()
         };
         let header = Header {
             read: Kind::ALL

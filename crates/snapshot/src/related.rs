@@ -25,6 +25,8 @@ pub struct Related {
     pub has_old_snapshot: bool,
     /// Whether the input includes a snapshot that was written without security contexts.
     pub lacks_security_contexts: bool,
+    /// Whether the input includes a snapshot without [`ForecastHeader::written_by`].
+    pub has_unversioned_snapshot: bool,
     /// Whether all related kinds were requested. Otherwise those other than StatefulSet are ignored.
     pub(crate) is_enabled: bool,
     pub(crate) store: Store<RelatedKind>,
@@ -140,6 +142,7 @@ impl Related {
             self.has_old_snapshot = true;
         }
         let ForecastHeader {
+            written_by,
             read,
             mut unread,
             busy_pods,
@@ -149,6 +152,9 @@ impl Related {
         } = header.unwrap_or_default();
         if !has_security_contexts {
             self.lacks_security_contexts = true;
+        }
+        if written_by.is_none() {
+            self.has_unversioned_snapshot = true;
         }
 
         if !self.is_enabled {
@@ -178,7 +184,14 @@ impl Related {
             return None;
         }
 
+        // Rewriting an old snapshot does not add the fields that it lacks.
+        let written_by = if self.has_unversioned_snapshot {
+            None
+        } else {
+            ForecastHeader::current().written_by
+        };
         Some(ForecastHeader {
+            written_by,
             has_security_contexts: !self.lacks_security_contexts,
             ..self.header.clone()
         })

@@ -482,7 +482,7 @@ fn fix_is_a_command_only_if_it_is_safe() -> anyhow::Result<()> {
             true,
         ),
         (
-            single(&json!({})),
+            single(&json!({})).service("web"),
             "node-1",
             "Check first that the application supports a second replica",
             false,

@@ -78,10 +78,7 @@ pub async fn read_with_related(
         .map(|kind| list_kind(discovery, kind.group(), kind.name(), &params, progress));
     let results = join_all(requests).await;
 
-    let mut forecast = ForecastHeader {
-        has_security_contexts: true,
-        ..ForecastHeader::default()
-    };
+    let mut forecast = ForecastHeader::current();
     for (kind, result) in RelatedKind::ALL.into_iter().zip(results) {
         let kind = kind.name().to_owned();
         match add_list(&mut lists, result) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_core::duration::grace_period;
 use belay_core::eviction::{Controller, OwnerRef, PodFields, PodState};
-use belay_core::operators::{BudgetIdentity, Operator};
+use belay_core::operators::{BudgetIdentity, Operator, PodIdentity};
 use belay_core::pod_disruption_budget::BudgetStatus;
 use belay_decide::removers::{PodBudget, PodFacts};
 use belay_decide::view::PodPhase;
@@ -68,7 +68,13 @@ pub fn pod_controller(meta: &ObjectMeta) -> Controller {
             kind: &owner.kind,
             is_controller: owner.controller == Some(true),
         });
-    Controller::new(meta.annotations.as_ref().unwrap_or(&EMPTY_MAP), owners)
+    let pod = PodIdentity {
+        namespace: meta.namespace.as_deref().unwrap_or_default(),
+        name: meta.name.as_deref().unwrap_or_default(),
+        labels: meta.labels.as_ref().unwrap_or(&EMPTY_MAP),
+        annotations: meta.annotations.as_ref().unwrap_or(&EMPTY_MAP),
+    };
+    Controller::new(&pod, owners)
 }
 
 /// Projects the PodDisruptionBudgets that select the pod. `budgets` are those of its namespace.

@@ -1,9 +1,7 @@
 //! Who creates a pod, and how it replaces an evicted one.
 
-use std::collections::BTreeMap;
-
 use crate::annotations::MIRROR;
-use crate::operators::Operator;
+use crate::operators::{Operator, PodIdentity};
 
 /// One of a pod's `metadata.ownerReferences`.
 #[derive(Clone, Copy, Debug)]
@@ -61,15 +59,12 @@ pub enum Template {
 }
 
 impl Controller {
-    /// Classifies a pod by its annotations and owners.
+    /// Classifies a pod by its metadata.
     ///
     /// An owner that ties the pod to a node or to a name counts even if it is not marked as the controller, as in
     /// Karpenter (`pkg/utils/pod/scheduling.go`, `IsOwnedBy`).
-    pub fn new<'a>(
-        annotations: &BTreeMap<String, String>,
-        owners: impl IntoIterator<Item = OwnerRef<'a>>,
-    ) -> Self {
-        if annotations.contains_key(MIRROR) {
+    pub fn new<'a>(pod: &PodIdentity<'_>, owners: impl IntoIterator<Item = OwnerRef<'a>>) -> Self {
+        if pod.annotations.contains_key(MIRROR) {
             return Self::Kubelet;
         }
 
@@ -83,7 +78,11 @@ impl Controller {
                 controller = kind;
             }
         }
-        controller
+
+        match controller {
+            Self::None => Operator::from_ownerless_pod(pod).map_or(Self::None, Self::NodeOperator),
+            _ => controller,
+        }
     }
 
     fn from_owner(owner: OwnerRef<'_>) -> Self {

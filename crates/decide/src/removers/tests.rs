@@ -113,7 +113,15 @@ impl Pod {
             is_controller: true,
         });
         let state = PodState::new(PodFields {
-            controller: Controller::new(&self.annotations, owner),
+            controller: Controller::new(
+                &belay_core::operators::PodIdentity {
+                    namespace: "shop",
+                    name: "web",
+                    labels: &<_>::default(),
+                    annotations: &self.annotations,
+                },
+                owner,
+            ),
             labels: &self.labels,
             annotations: &self.annotations,
             phase: match (self.stage, self.health) {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use belay_core::wording::list_at_most;
+use belay_forecast::Estimate;
 use belay_forecast::{NodeSelection, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use jiff::Timestamp;
@@ -120,6 +121,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
         if !needs_pods(cx, workload) {
             continue;
         }
+        let forecast = forecast_outage(&cx.proposal.plan, workload);
         summary.workloads.push(Downtime {
             workload: workload.clone(),
             has_moved: outages.has_moved,
@@ -129,7 +131,8 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
             below_majority_seconds: outages.below_majority.seconds(cx.now),
             ongoing: outages.without_pod.since.is_some(),
             still_below_majority: outages.below_majority.since.is_some(),
-            forecast_seconds: forecast_seconds(&cx.proposal.plan, workload),
+            forecast_seconds: forecast.map(|outage| outage.limit),
+            expected_seconds: forecast.map(Estimate::likely),
         });
     }
     summary.workloads.sort_by_key(|downtime| {
@@ -173,7 +176,7 @@ fn awaits_node(plan: &DrainPlan, workload: &WorkloadId) -> bool {
 
 /// Returns the forecast downtime, or `None` if it does not end. A dependent is expected to be down as long as the
 /// workloads that it needs.
-fn forecast_seconds(plan: &DrainPlan, workload: &WorkloadId) -> Option<u64> {
+fn forecast_outage(plan: &DrainPlan, workload: &WorkloadId) -> Option<Estimate> {
     let needed = plan
         .forecast
         .findings
@@ -181,13 +184,12 @@ fn forecast_seconds(plan: &DrainPlan, workload: &WorkloadId) -> Option<u64> {
         .filter(|finding| finding.dependents.contains(workload))
         .map(|finding| &finding.workload);
 
-    let mut longest = 0;
-    for id in needed.chain([workload]) {
-        match plan.downtime.get(id) {
-            Some(Some(seconds)) => longest = longest.max(*seconds),
-            Some(None) => return None,
-            None => {}
-        }
-    }
-    Some(longest)
+    let outages: Vec<Estimate> = needed
+        .chain([workload])
+        .filter_map(|id| plan.downtime.get(id).copied())
+        .collect::<Option<_>>()?;
+    Some(Estimate {
+        expected: outages.iter().map(|outage| outage.likely()).max(),
+        limit: outages.iter().map(|outage| outage.limit).max().unwrap_or(0),
+    })
 }

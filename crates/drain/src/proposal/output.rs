@@ -209,9 +209,7 @@ impl Proposal {
     /// Writes the estimated duration of the run if there is one, and a higher `--parallel` if the forecast suggests it.
     fn write_duration(&self, page: &mut Page) {
         let forecast = &self.plan.forecast;
-        let (Some(seconds), Some(length)) =
-            (forecast.estimated_seconds, forecast.estimated_length())
-        else {
+        let Some(length) = forecast.duration() else {
             return;
         };
 
@@ -232,8 +230,8 @@ impl Proposal {
             &format!("With at most {limit} at a time, the run takes {length}{excluded}."),
         );
 
-        if let Some((parallel, faster)) = forecast.schedule.faster {
-            let saved = duration(seconds - faster);
+        if let Some((parallel, saved)) = forecast.schedule.faster {
+            let saved = duration(saved);
             page.paragraph(
                 0,
                 &format!("--parallel {parallel} is equally safe, and saves about {saved}."),

@@ -2,7 +2,7 @@
 
 use belay_core::shell;
 use belay_core::wording::list_at_most;
-use belay_forecast::{Finding, FindingReason, NodeSelection, Severity, WorkloadId, duration};
+use belay_forecast::{Finding, FindingReason, NodeSelection, Severity, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 
 use super::Proposal;
@@ -115,7 +115,7 @@ fn hint(plan: &DrainPlan, consent: &AcceptFlags, workload: &WorkloadId) -> Optio
         Some(_) if plan.forecast.findings.iter().any(awaits_node) => {
             "is then down until its node returns".to_owned()
         }
-        Some(Some(seconds)) => format!("is then down for up to {}", duration(*seconds)),
+        Some(Some(length)) => format!("is then down for {length}"),
         Some(None) => "is then down indefinitely".to_owned(),
         None => "then keeps a ready pod".to_owned(),
     };

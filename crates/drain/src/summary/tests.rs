@@ -10,6 +10,7 @@ fn summary_starts_with_what_went_wrong() {
         ongoing,
         still_below_majority: false,
         forecast_seconds: Some(30),
+        expected_seconds: Some(13),
         includes_maintenance: false,
         began_earlier: false,
         has_moved: true,
@@ -52,11 +53,11 @@ StatefulSet/shop/db is still down.
 StatefulSet/shop/etcd had no ready majority for 4 s.
 Job/shop/backup lost a running pod, and has failed.
 Time without a ready pod
-  WORKLOAD                OBSERVED     FORECAST
-  StatefulSet/shop/db     50 s so far  30 s
-  StatefulSet/shop/cache  12 s         30 s
-  StatefulSet/shop/disk   11 s         30 s + maintenance
-  StatefulSet/shop/queue  10 s         began in an earlier run
+  WORKLOAD                OBSERVED     EXPECTED  AT MOST
+  StatefulSet/shop/db     50 s so far  13 s  30 s
+  StatefulSet/shop/cache  12 s         13 s  30 s
+  StatefulSet/shop/disk   11 s         13 s + --exec  30 s + --exec
+  StatefulSet/shop/queue  10 s         began in an earlier run  -
 
 Finished 1 of 2 nodes.
 34 workloads moved, and always had a ready pod.

@@ -13,9 +13,7 @@ use crate::report::{BelayState, OptIn};
 
 const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
 const TWO_COPIES: &str =
-    "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
-const INSTALL_WEBHOOK: &str =
-    "# Install the Belay webhook. The workload has opted in to handovers, which need it.";
+    "# A handover briefly runs two copies, which can split data or do a job twice.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
                               # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
 const ADD_OBJECTS: &str = "# Merge or add these objects, or set the equivalent chart values:";
@@ -26,6 +24,18 @@ const REPLACE_MEMBERS: &str =
 
 /// Returns the text of a fix.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
+    let text = render_changes(inventory, fix);
+    // What rules out a second replica can rule out a handover too, and only the user knows.
+    if let [Change::OptIn { workload }] = fix
+        && let Some(risk) =
+            fixes::risk_of_second_replica(inventory, &inventory.workloads[*workload])
+    {
+        return format!("{}\n{text}", fixes::comment(&risk));
+    }
+    text
+}
+
+fn render_changes(inventory: &Inventory<'_>, fix: &[Change]) -> String {
     let commands: Option<Vec<String>> =
         fix.iter().map(|change| change.command(inventory)).collect();
     if let Some(commands) = commands {
@@ -52,7 +62,9 @@ pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<S
     if let [Change::AddReplica { workload }, ..] = fix
         && inventory.workloads[*workload].has_opted_in
     {
-        return Some("\n# Or keep one replica, and install the webhook for its opt-in.".to_owned());
+        return Some(format!(
+            "\n# Or keep one replica, and install the webhook for its opt-in.\n{TWO_COPIES}"
+        ));
     }
 
     let adds_replica = fix
@@ -105,7 +117,7 @@ impl Change {
                 Some(delete_budgets(inventory, deleted, *kept))
             }
             Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => {
-                Some(INSTALL_WEBHOOK.to_owned())
+                Some(install_webhook())
             }
             Self::OptIn { workload } => {
                 let command = annotate(inventory, *workload)?;
@@ -129,7 +141,7 @@ impl Change {
             }
             Self::Spread { .. } | Self::CreateBudget { .. } | Self::PatchBudget { .. } => None,
             Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => {
-                Some(INSTALL_WEBHOOK.to_owned())
+                Some(install_webhook())
             }
             Self::OptIn { workload } if !manifest::can_annotate(inventory, *workload) => {
                 Some(handover_notes(inventory.belay))
@@ -248,6 +260,12 @@ fn delete_budgets(inventory: &Inventory<'_>, deleted: &[BudgetIndex], kept: Budg
          {kubectl} -n {namespace} annotate pdb {kept} refresh=true --overwrite\n\
          {kubectl} -n {namespace} annotate pdb {kept} refresh-",
         names.join(" ")
+    )
+}
+
+fn install_webhook() -> String {
+    format!(
+        "# Install the Belay webhook. The workload has opted in to handovers, which need it.\n{TWO_COPIES}"
     )
 }
 

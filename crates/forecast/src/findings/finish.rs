@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use belay_simulate::drain::{Admission, DrainState, PodIndex};
 
 use super::{Description, Findings, Occurrences, SHORTAGES};
+use crate::estimates::ExpectedOutage;
 use crate::facts::{Storage, Workload};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
-use crate::report::{Course, Finding, FindingReason, Impact, ReadyPods, Severity};
+use crate::report::{Course, Estimate, Finding, FindingReason, Impact, ReadyPods, Severity};
 use crate::{fixes, messages};
 
 impl Findings {
@@ -86,6 +87,7 @@ impl FindingDraft<'_> {
             managed_by: manager
                 .or_else(|| workload.manager.clone())
                 .map(|manager| manager.name),
+            expected_seconds: self.longest_outage().and_then(|outage| outage.expected),
             impact: self.impact(severity),
             ..Finding::new(self.reason, workload.id(), nodes, message, fix)
         }
@@ -156,8 +158,8 @@ impl FindingDraft<'_> {
             awaits_node: self.outage.is_none() && self.awaits_node(),
             can_finish: self.can_finish(),
             is_immediate: occurrences.is_immediate,
-            grace_seconds: occurrences.grace_seconds(),
             total_seconds: occurrences.total_seconds,
+            expected_total_seconds: self.expected().map(|outage| outage.total),
             times: self.times_in_one_run(),
             ..Impact::of_workload(
                 self.workload(),
@@ -166,6 +168,18 @@ impl FindingDraft<'_> {
                 occurrences.longest_downtime(),
             )
         }
+    }
+
+    fn expected(&self) -> Option<&ExpectedOutage> {
+        let key = (self.workload().id(), self.reason);
+        self.inventory.expected_outages.get(&key)
+    }
+
+    /// Returns `None` if an outage does not end.
+    fn longest_outage(&self) -> Option<Estimate> {
+        let limit = self.occurrences.longest_downtime()?;
+        let expected = self.expected().map(|outage| outage.longest);
+        Some(Estimate::new(expected, limit))
     }
 
     fn can_finish(&self) -> bool {
@@ -337,8 +351,7 @@ impl FindingDraft<'_> {
         let shortage = messages::Shortage {
             reason: self.reason,
             ready: self.ready_pods(),
-            seconds: occurrences.longest_downtime(),
-            grace_seconds: occurrences.grace_seconds(),
+            length: self.longest_outage(),
             times: self.times_in_one_run(),
             is_unguarded: occurrences.guaranteed.is_some(),
             is_certain: occurrences.is_certain,

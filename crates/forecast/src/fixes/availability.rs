@@ -113,7 +113,7 @@ pub(crate) fn downtime(
     match (placement, storage) {
         (Some(placement), Some(storage)) => format!("{placement}\n{storage}"),
         (Some(fix), None) | (None, Some(fix)) => fix,
-        (None, None) => singleton_advice(workload).unwrap_or_else(|| match outage {
+        (None, None) => singleton_advice(inventory, workload).unwrap_or_else(|| match outage {
             Some(scope) => outage_downtime(inventory, index, scope.topology_key()),
             None => drain_downtime(inventory, index),
         }),
@@ -129,32 +129,42 @@ fn exclusive_claim(name: &str) -> String {
 }
 
 /// Returns the advice for a single replica that cannot simply be doubled.
-fn singleton_advice(workload: &Workload) -> Option<String> {
+fn singleton_advice(inventory: &Inventory<'_>, workload: &Workload) -> Option<String> {
     if !workload.lacks_second_replica() {
         return None;
     }
-    let risk = risk_of_second_replica(workload)?;
+    let risk = risk_of_second_replica(inventory, workload)?;
     Some(comment(&format!(
         "Accept the downtime, or use the application's high-availability mode. {risk}"
     )))
 }
 
-/// Returns why a second replica can harm the application, if the input shows a reason.
-pub(crate) fn risk_of_second_replica(workload: &Workload) -> Option<&'static str> {
-    if workload.keeps_data {
-        Some(
-            "The pod's image or port indicates that it keeps data, which a second copy would split.",
-        )
+/// Returns why a second replica can harm the application, unless the input shows a server without state.
+pub(crate) fn risk_of_second_replica(
+    inventory: &Inventory<'_>,
+    workload: &Workload,
+) -> Option<String> {
+    let risk = if workload.keeps_data {
+        "The pod's image or port indicates that it keeps data, which a second copy would split."
     } else if workload.is_recreated {
-        Some("The strategy Recreate indicates that two pods must not run together.")
+        "The strategy Recreate indicates that two pods must not run together."
+    } else if workload.is_opted_out {
+        "The annotation belay.dev/handover: Off indicates that two pods must not run together."
     } else if workload.is_stateful_set() {
-        Some(
-            "A StatefulSet's second pod starts without the data of the first, so the application must be configured to \
-             replicate it.",
+        "A StatefulSet's second pod starts without the data of the first, so the application must be configured to \
+         replicate it."
+    } else if let Some(claim) = &workload.unread_claim {
+        &format!(
+            "PersistentVolumeClaim {claim} is not in the input, so it is unknown whether two pods can share it."
         )
+    } else if workload.has_service() {
+        return None;
+    } else if inventory.lacks_services {
+        "The Services were not read, so it is unknown whether the pod is a server that can run twice."
     } else {
-        None
-    }
+        "No Service selects the pod, so it may be a bot, a scheduler or a controller that must run only once."
+    };
+    Some(risk.to_owned())
 }
 
 fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {

@@ -9,12 +9,12 @@ pub struct Impact {
     pub course: Course,
     /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
     pub seconds: u64,
-    /// The part of [`Self::seconds`] that is avoided if every pod exits at the start of its grace period.
-    pub grace_seconds: u64,
     /// How often the simulated drains cause that downtime.
     pub times: u32,
     /// The sum of those downtimes.
     pub total_seconds: u64,
+    /// That sum if the pods exit as expected.
+    pub expected_total_seconds: Option<u64>,
     /// The outage lasts until a drained node returns, so a longer maintenance lengthens it.
     pub awaits_node: bool,
     /// The finding is the loss of pods that end by themselves.

@@ -14,7 +14,7 @@ pub struct NodeSchedule {
     pub control_plane_nodes: Vec<String>,
     /// The StatefulSets of each [application](belay_decide::order::application).
     pub applications: Vec<Vec<WorkloadId>>,
-    /// A higher `--parallel` that is clearly faster, and the duration with it in seconds.
+    /// A higher `--parallel` that is clearly faster, and the seconds that it is expected to save.
     pub faster: Option<(u32, u64)>,
     /// Why no node can start now, as a clause. It is set only for a query with [`crate::Progress`].
     pub delay: Option<String>,

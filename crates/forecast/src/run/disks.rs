@@ -67,7 +67,6 @@ impl<'a> Run<'a> {
                 // The pod that it replaces can still have the disk.
                 let attached_at = self.replica(pod).gone_at.max(self.now);
                 self.cancel_disk_wait(pod);
-                self.replica_mut(pod).awaited_grace_until = attached_at;
                 self.schedule_readiness(pod, attached_at - self.now + startup);
             }
         }

@@ -7,7 +7,7 @@ use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, Obstacle, PodInde
 
 use super::Run;
 use super::health::{Cause, Removal, Stage};
-use crate::findings::{Description, Downtime, Key, SHORTAGES};
+use crate::findings::{Description, Key, SHORTAGES};
 use crate::report::{FindingReason, PodOutcome, Severity};
 use crate::{fixes, messages};
 
@@ -99,8 +99,7 @@ impl Run<'_> {
         } else if let Some(overlap) = self.possible_overlap(pod)
             && !self.hold_covers_recovery(pod)
         {
-            let downtime = Downtime::between(inventory.shortest_restart_seconds(pod), overlap);
-            self.findings.add_downtime(key, Some(downtime));
+            self.findings.add_downtime(key, Some(overlap));
             self.findings.fewest_ready[workload] = 0;
         } else {
             return;
@@ -193,20 +192,6 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the length of a shortage that started at `since`, and that the replacement of `pod` ends now.
-    fn downtime_since(&self, since: u64, pod: PodIndex) -> Downtime {
-        let replica = self.replica(pod);
-        let sleep_ends = replica.removal.map_or(0, |removal| {
-            removal.second + self.inventory.shortest_stop_seconds(pod)
-        });
-        let grace_starts = since.max(sleep_ends);
-
-        Downtime {
-            seconds: self.now - since,
-            grace_seconds: replica.awaited_grace_until.saturating_sub(grace_starts),
-        }
-    }
-
     /// Ends the shortages of the workload whose pod has just become ready.
     pub(super) fn end_shortages(&mut self, ready: PodIndex) {
         let workload = self.inventory.pod(ready).workload;
@@ -215,8 +200,8 @@ impl Run<'_> {
                 && self.has_recovered(key, shortage.pod)
             {
                 self.shortages.ongoing.remove(&key);
-                let downtime = self.downtime_since(shortage.since, ready);
-                self.findings.add_downtime(key, Some(downtime));
+                self.findings
+                    .add_downtime(key, Some(self.now - shortage.since));
             }
         }
     }
@@ -314,8 +299,7 @@ impl Run<'_> {
             let (workload, _) = key;
             // A pod of another workload can have ended the shortage of a shared budget.
             if self.has_recovered(key, pod) {
-                let downtime = self.downtime_since(since, pod);
-                self.findings.add_downtime(key, Some(downtime));
+                self.findings.add_downtime(key, Some(self.now - since));
             } else {
                 self.findings.add_downtime(key, None);
                 still_short.insert(workload);

@@ -218,7 +218,7 @@ impl Run<'_> {
             if let Some(node) = replica.terminating_on {
                 self.terminations.pods.insert((pod, node));
                 if !facts.termination.is_stuck() {
-                    self.schedule(u64::from(facts.grace_seconds), pod, EventKind::Gone(node));
+                    self.schedule(self.stop_seconds(pod), pod, EventKind::Gone(node));
                 }
             } else if replica.stage == Stage::Unplaced {
                 self.replacements.backlog.push(pod);
@@ -607,7 +607,10 @@ impl Run<'_> {
 
         match afterward {
             Afterward::Cordoned => {}
-            Afterward::Returns => self.state.uncordon(node),
+            Afterward::Returns => {
+                self.state.uncordon(node);
+                self.restart_node_pods(node);
+            }
             Afterward::Deleted => {
                 for pod in self.state.pods_on(node) {
                     self.lose_surge_pod(pod, node);

@@ -1,6 +1,6 @@
 //! Decides how much of its grace period a pod is assumed to use.
 //!
-//! A grace period is a limit, and most pods exit much earlier. The estimates use all of it, unless the client's timeout
+//! A grace period is a limit, and most pods exit much earlier. The limits use all of it, unless the client's timeout
 //! would then cause another finding. A `preStop` sleep is a duration, so a pod never exits before it ends.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,11 @@ use crate::report::{FindingReason, Severity};
 use crate::{fixes, messages};
 
 impl Run<'_> {
+    /// Returns how long the pod takes to exit if it is removed now, and no client interferes.
+    pub(super) fn stop_seconds(&self, pod: PodIndex) -> u64 {
+        self.inventory.stop_seconds(pod, self.role(pod))
+    }
+
     /// Returns the assumed exit time of a pod that is not stuck. Unless the deletion is forced or assumed, it also
     /// checks whether the pod's termination can make the drain outlast the client's timeout.
     pub(super) fn assume_exit(
@@ -76,7 +81,7 @@ impl Run<'_> {
 
     /// Returns how long a pod takes to exit if the replacement of a pod from the node `origin` preempts it.
     pub(super) fn victim_stop_seconds(&self, victim: PodIndex, origin: NodeIndex) -> u64 {
-        let grace = u64::from(self.inventory.pod(victim).grace_seconds);
+        let grace = self.stop_seconds(victim);
         let timeout = self
             .drains
             .active

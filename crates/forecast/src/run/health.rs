@@ -98,8 +98,6 @@ pub(super) struct Replica {
     pub(super) generation: u32,
     /// When the pod is ready according to the fast clock.
     pub(super) fast_ready: u64,
-    /// Until when the replacement waited for the grace period of the previous pod.
-    pub(super) awaited_grace_until: u64,
     /// When the replacement was created.
     pub(super) created: u64,
     /// When the pod became ready, if that happened during the forecast.

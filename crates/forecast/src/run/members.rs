@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 use super::Run;
 use super::eviction::Denial;
 use super::health::Stage;
-use crate::findings::{Description, Downtime};
+use crate::findings::Description;
 use crate::report::FindingReason;
 use crate::{fixes, messages};
 
@@ -118,7 +118,8 @@ impl Run<'_> {
     /// Returns whether the pod has a hold that is long enough for one member to become available.
     pub(super) fn hold_covers_recovery(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
-        let recovery = inventory.shortest_restart_seconds(pod)
+        let recovery = inventory.shortest_stop_seconds(pod)
+            + inventory.startup_seconds(pod)
             + u64::from(inventory.workload_of(pod).min_ready_seconds);
         let hold = inventory.pod(pod).member_hold.as_ref();
         hold.is_some_and(|hold| recovery <= u64::from(hold.limit_seconds))
@@ -177,10 +178,7 @@ impl Run<'_> {
         }
 
         let workload = inventory.pod(pod).workload;
-        let downtime = Downtime::between(
-            inventory.shortest_restart_seconds(pod),
-            self.restart_seconds(pod),
-        );
+        let downtime = self.restart_seconds(pod);
         let fewest = self.health.ready_pods(workload) - together;
         for reason in inventory.shortages_with(pod, fewest) {
             self.findings
@@ -208,7 +206,7 @@ impl Run<'_> {
     /// Returns the longest time from the pod's eviction until its replacement is ready.
     fn restart_seconds(&self, pod: PodIndex) -> u64 {
         let timeout = self.drain_timeout(pod);
-        let grace = u64::from(self.inventory.pod(pod).grace_seconds);
-        grace.min(timeout.unwrap_or(u64::MAX)) + self.inventory.startup_seconds(pod)
+        let stop_seconds = self.stop_seconds(pod).min(timeout.unwrap_or(u64::MAX));
+        stop_seconds + self.inventory.startup_seconds(pod)
     }
 }

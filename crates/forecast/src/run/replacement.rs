@@ -37,6 +37,8 @@ pub(super) struct Replacements<'a> {
     pub(super) parked: Vec<PodIndex>,
     /// The replacements that wait for a pod on another node to release their disk.
     pub(super) unattached: Vec<Unattached>,
+    /// The evicted pods that belong to their node, until that node returns.
+    node_pods: Vec<PodIndex>,
     /// The pods that were preempted, which an outage scenario must restore.
     pub(super) victims: Vec<PodIndex>,
 }
@@ -58,6 +60,9 @@ impl Run<'_> {
             let outcome = inventory.outcome_without_replacement(pod);
             self.set_outcome_unless_blocked(self.replica(pod).row, outcome);
             self.replica_mut(pod).stage = Stage::Absent;
+            if inventory.belongs_to_node(pod) && cause != Cause::NodeDeleted {
+                self.replacements.node_pods.push(pod);
+            }
         }
 
         let waits_for_termination =
@@ -86,6 +91,8 @@ impl Run<'_> {
         // Concurrent drains race for a budget.
         let races = self.drains.is_racing && !self.inventory.budgets.of(pod).is_empty();
         let is_certain = before.is_certain && cause != Cause::Assumed && !races;
+        // A failover is a side effect, and takes the role from the pod.
+        let stop_seconds = self.stop_seconds(pod);
         self.report_side_effects(pod, node, cause, is_certain);
         self.denied.remove(pod);
         self.cancel_disk_wait(pod);
@@ -104,7 +111,7 @@ impl Run<'_> {
         }
 
         self.replica_mut(pod).is_certain = is_certain;
-        self.schedule_exit(pod, node, cause);
+        self.schedule_exit(pod, node, cause, stop_seconds);
 
         let removal = Removal {
             node,
@@ -117,7 +124,7 @@ impl Run<'_> {
     }
 
     /// Schedules the event in which a removed pod is gone.
-    fn schedule_exit(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause) {
+    fn schedule_exit(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause, stop_seconds: u64) {
         match cause {
             Cause::NodeDeleted => {}
             // The victim's capacity is already reserved for the preempting pod.
@@ -127,9 +134,8 @@ impl Run<'_> {
                 self.schedule(gone, pod, EventKind::VictimGone);
             }
             _ => {
-                let grace_ends = self.now + u64::from(self.inventory.pod(pod).grace_seconds);
                 self.replica_mut(pod).terminating_on = Some(node);
-                self.schedule_termination(pod, node, cause, grace_ends);
+                self.schedule_termination(pod, node, cause, self.now + stop_seconds);
             }
         }
     }
@@ -211,6 +217,17 @@ impl Run<'_> {
                 .partition(|pod| has_new_node || self.replica(*pod).removal.is_some());
         skipped.extend(self.place_all(retried, false));
         self.replacements.backlog = skipped;
+    }
+
+    /// Restarts the evicted pods that belong to a node that has returned. Their capacity is not reserved again.
+    pub(super) fn restart_node_pods(&mut self, node: NodeIndex) {
+        let model = self.inventory.model;
+        let is_own = |pod: &mut PodIndex| model.initial_node(*pod) == Some(node);
+        let own: Vec<PodIndex> = self.replacements.node_pods.extract_if(.., is_own).collect();
+        for pod in own {
+            self.replica_mut(pod).stage = Stage::Bound(node);
+            self.schedule_readiness(pod, self.inventory.startup_seconds(pod));
+        }
     }
 
     /// Returns the time from a pod's placement until it is ready.
@@ -308,7 +325,6 @@ impl Run<'_> {
             stage: Stage::Bound(placed.node),
             is_certain: before.is_certain && placed.is_only_choice && !self.drains.is_racing,
             fast_ready: self.shortages.fast_clock.now() + startup,
-            awaited_grace_until: self.awaited_grace_until(pod, placed.node),
             ..before
         };
 
@@ -323,17 +339,6 @@ impl Run<'_> {
     pub(super) fn schedule_readiness(&mut self, pod: PodIndex, startup: u64) {
         if self.inventory.becomes_ready(pod) {
             self.schedule(self.now + startup, pod, EventKind::Ready);
-        }
-    }
-
-    /// Returns until when the old pod's grace period delays a replacement that is placed on `node` now.
-    fn awaited_grace_until(&self, pod: PodIndex, node: NodeIndex) -> u64 {
-        match self.replica(pod).removal {
-            Some(removal) if removal.cause != Cause::NodeDeleted => {
-                let can_start_at = self.now + self.volume_wait(pod, node);
-                self.replica(pod).gone_at.min(can_start_at)
-            }
-            _ => 0,
         }
     }
 

@@ -26,8 +26,13 @@ impl<'a> Run<'a> {
         pods.map(|pod| self.health.with_labels_of(pod))
     }
 
+    /// Returns the role that a pod has now.
+    pub(super) fn role(&self, pod: PodIndex) -> Option<Role> {
+        self.inventory.pod(self.health.labelled_like(pod)).role
+    }
+
     pub(super) fn is_primary(&self, pod: PodIndex) -> bool {
-        self.inventory.pod(self.health.labelled_like(pod)).role == Some(Role::Primary)
+        self.role(pod) == Some(Role::Primary)
     }
 
     /// Returns `None` if the workload has no roles.
@@ -129,6 +134,8 @@ impl<'a> Run<'a> {
             fix: fixes::primary_evicted(inventory.is_standalone),
         });
         self.report(pod, reason, node, is_certain);
+        self.findings
+            .add_downtime(self.key(pod, reason), Some(self.stop_seconds(pod)));
         self.health.exchange_labels(inventory, pod, standby);
     }
 }

@@ -13,9 +13,6 @@ use crate::findings::Description;
 use crate::report::{FindingReason, LongestWait, PodOutcome, Severity};
 use crate::{fixes, messages};
 
-/// The longest wait for a pod that the result does not point out.
-const USUAL_WAIT_SECONDS: u64 = 5 * 60;
-
 /// How long after its grace period a client that skips stuck pods continues.
 const SKIP_SECONDS: u64 = 60;
 
@@ -26,7 +23,6 @@ pub(super) struct Terminations {
     pub(super) pods: HashSet<(PodIndex, NodeIndex)>,
     /// Replaces the client's rule for pods that never finish terminating.
     pub(super) stuck_pods: Option<StuckPods>,
-    /// The longest wait so far, if it exceeds [`USUAL_WAIT_SECONDS`].
     pub(super) longest_wait: Option<LongestWait>,
 }
 
@@ -41,7 +37,7 @@ impl Run<'_> {
     /// Waits for a pod that was terminating before its node's drain.
     pub(super) fn await_terminating(&mut self, pod: PodIndex, node: NodeIndex) {
         self.record_terminating(pod, node, Cause::Evicted);
-        let grace_ends = u64::from(self.inventory.pod(pod).grace_seconds).max(self.now);
+        let grace_ends = self.stop_seconds(pod).max(self.now);
         self.schedule_termination(pod, node, Cause::Evicted, grace_ends);
     }
 
@@ -103,25 +99,23 @@ impl Run<'_> {
         self.retry_operators();
     }
 
-    /// Records a drain's wait for the pod, if it exceeds [`USUAL_WAIT_SECONDS`] and is the longest so far.
+    /// Records a drain's wait for the pod, if it is the longest so far.
     fn keep_longest_wait(&mut self, pod: PodIndex, seconds: u64) {
         let longest = self
             .terminations
             .longest_wait
             .as_ref()
             .map(|wait| wait.seconds);
-        if seconds <= longest.unwrap_or(USUAL_WAIT_SECONDS) {
+        if seconds <= longest.unwrap_or(0) {
             return;
         }
 
         let inventory = self.inventory;
         let facts = inventory.pod(pod);
-        let after_sleep = u64::from(facts.grace_seconds) - inventory.shortest_stop_seconds(pod);
         self.terminations.longest_wait = Some(LongestWait {
             pod: inventory.pod_name(pod),
             seconds,
             busy_rule: facts.busy.as_ref().map(|busy| busy.rule.clone()),
-            is_limit: after_sleep > USUAL_WAIT_SECONDS,
         });
     }
 

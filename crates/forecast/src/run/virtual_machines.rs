@@ -16,6 +16,9 @@ use crate::findings::Description;
 use crate::report::FindingReason;
 use crate::{fixes, messages};
 
+const READ_INSTANCES: &str =
+    "Add virtualmachineinstances.kubevirt.io to the dump, or grant the permission to list them.";
+
 impl Run<'_> {
     /// Denies the eviction of a virtual machine that must migrate. Returns false for any other pod.
     pub(super) fn start_migration(&mut self, pod: PodIndex) -> bool {
@@ -44,9 +47,21 @@ impl Run<'_> {
 
         let profile = Operator::KubeVirt.profile();
         let reason = FindingReason::BudgetManagedByOperator;
-        self.describe(pod, reason, || Description {
-            message: format!("{}.", profile.reaction),
-            fix: fixes::comment(&format!("{}.", profile.precondition)),
+        let is_assumed = self.inventory.workload_of(pod).vm_eviction.is_none();
+        self.describe(pod, reason, || {
+            if is_assumed {
+                Description {
+                    message: "The input lacks the VirtualMachineInstance, so the virtual machine is assumed to \
+                              migrate. If it cannot, the drain is blocked."
+                        .to_owned(),
+                    fix: fixes::comment(READ_INSTANCES),
+                }
+            } else {
+                Description {
+                    message: format!("{}.", profile.reaction),
+                    fix: fixes::comment(&format!("{}.", profile.precondition)),
+                }
+            }
         });
         self.report(pod, reason, node, false);
 
@@ -133,7 +148,7 @@ impl Run<'_> {
         let (event, fix) = if is_assumed {
             (
                 "The input lacks the VirtualMachineInstance, so the eviction is assumed to shut the virtual machine down.",
-                "Add virtualmachineinstances.kubevirt.io to the dump, or grant the permission to list them.",
+                READ_INSTANCES,
             )
         } else if is_evicted {
             (

@@ -53,7 +53,7 @@ fn ordered_stateful_set_starts_one_pod_at_a_time() {
         );
         assert_eq!(
             forecast.findings[0].message,
-            "No pod is ready for up to 40 s."
+            "No pod is ready for about 13 s, at most 40 s."
         );
     }
 }
@@ -106,7 +106,7 @@ fn downtime_mentions_the_upgrade_only_if_the_pod_waits_for_its_node() {
         (Cluster::new(2).pinned(PARALLEL, "web", 1), upgrade),
         (
             Cluster::new(2).workload(PARALLEL, "web", &[2]),
-            "up to 40 s.",
+            "at most 40 s.",
         ),
     ];
     for (cluster, ending) in cases {

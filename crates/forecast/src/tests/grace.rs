@@ -149,7 +149,7 @@ fn grace_period_does_not_hide_replacements_that_are_too_slow() {
 }
 
 #[test]
-fn duration_of_the_drains_is_a_limit_if_a_long_grace_period_decides_it() {
+fn duration_of_the_drains_has_an_estimate_and_a_limit() {
     struct Case {
         grace_seconds: u32,
         sleep_seconds: u32,
@@ -159,21 +159,25 @@ fn duration_of_the_drains_is_a_limit_if_a_long_grace_period_decides_it() {
         Case {
             grace_seconds: WEEK,
             sleep_seconds: 0,
-            expected: "up to 168 h",
+            expected: "about 3 s, at most 168 h",
         },
         Case {
-            grace_seconds: 30,
+            grace_seconds: 2,
             sleep_seconds: 0,
-            expected: "about 30 s",
+            expected: "about 2 s",
         },
         Case {
             grace_seconds: 1800,
             sleep_seconds: 1750,
-            expected: "about 30 min",
+            expected: "about 29 min 13 s, at most 30 min",
         },
     ];
     for case in cases {
         let forecast = members(&[1, 2, 3], case.grace_seconds, case.sleep_seconds).drain(&["n1"]);
-        assert_eq!(forecast.estimated_length().as_deref(), Some(case.expected));
+        assert_eq!(forecast.duration().unwrap().to_string(), case.expected);
+        assert_eq!(
+            forecast.nodes[0].expected_seconds,
+            forecast.expected_seconds
+        );
     }
 }

@@ -183,7 +183,7 @@ fn shorter_outage_does_not_hide_a_lost_quorum() {
 fn downtime_is_an_estimate_that_includes_the_volume_and_each_move() {
     for (storage, expected) in [
         (Storage::Shared, "about 10 s"),
-        (Storage::Attached, "up to 40 s"),
+        (Storage::Attached, "about 13 s, at most 40 s"),
     ] {
         let forecast = Cluster::new(2)
             .web(&[1])

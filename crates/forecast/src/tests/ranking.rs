@@ -5,7 +5,7 @@ use crate::WorkloadKind::Deployment;
 use crate::{Storage, WorkloadKind};
 
 #[test]
-fn what_the_cluster_needs_precedes_the_longest_outages_without_grace_periods() {
+fn what_the_cluster_needs_precedes_the_longest_expected_outages() {
     let small = serde_json::json!({"containers": [{"name": "main"}]});
     let cluster = Cluster::new(2)
         .with_spec(Deployment, "api", &[1], &small)
@@ -41,7 +41,7 @@ fn what_the_cluster_needs_precedes_the_longest_outages_without_grace_periods() {
 }
 
 #[test]
-fn outage_that_is_mostly_a_grace_period_is_a_limit() {
+fn outage_has_an_estimate_and_a_limit() {
     struct Case {
         kind: WorkloadKind,
         nodes: &'static [usize],
@@ -62,29 +62,29 @@ fn outage_that_is_mostly_a_grace_period_is_a_limit() {
         expected,
     };
     let table = [
-        case(Deployment, "for about 10 s"),
-        case(PARALLEL, "for up to 40 s"),
+        case(Deployment, "for about 10 s."),
+        case(PARALLEL, "for about 13 s, at most 40 s."),
         Case {
             storage: Storage::Attached,
-            ..case(Deployment, "for up to 40 s")
+            ..case(Deployment, "for about 13 s, at most 40 s.")
         },
         Case {
             startup_seconds: 90,
-            ..case(PARALLEL, "for about 2 min")
+            ..case(PARALLEL, "for about 1 min 33 s, at most 2 min.")
         },
         Case {
             sleep_seconds: 25,
-            ..case(PARALLEL, "for about 40 s")
+            ..case(PARALLEL, "for about 38 s, at most 40 s.")
         },
         Case {
-            sleep_seconds: 25,
+            sleep_seconds: 29,
             storage: Storage::Attached,
-            ..case(Deployment, "for about 40 s")
+            ..case(Deployment, "for about 40 s.")
         },
         Case {
             nodes: &[1, 2],
             drained: &[],
-            ..case(PARALLEL, "for up to")
+            ..case(PARALLEL, "for about 13 s, at most")
         },
     ];
     for case in table {

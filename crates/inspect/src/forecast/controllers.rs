@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use belay_cluster::project::autoscaler::from_scaled_object;
 use belay_core::annotations::ACCEPT_FINDINGS;
 use belay_core::managers::Manager;
+use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_forecast::{Autoscaler, WorkloadKind};
 use belay_objects::{LabelSelector, RelatedKind, ReplicaSetOwners, Scaler, Workload, WorkloadRef};
 use belay_snapshot::Related;
@@ -57,6 +58,8 @@ pub(super) struct ControllerSpec {
     is_parallel: bool,
     /// The strategy is `Recreate`.
     pub(super) is_recreated: bool,
+    /// The annotation `belay.dev/handover` is `Off`.
+    pub(super) is_opted_out: bool,
     pub(super) selector: LabelSelector,
     pub(super) autoscaler: Option<Autoscaler>,
     /// The number of available pods in the status.
@@ -93,6 +96,7 @@ impl ControllerSpec {
             autoscaler: None,
             available: u32::try_from(status.available_replicas).unwrap_or(0),
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",
+            is_opted_out: is_opted_out(metadata.annotation(HANDOVER_ANNOTATION)),
             manager: metadata.manager(),
             accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),
             containers: spec

@@ -13,7 +13,7 @@ use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
 use belay_decide::handover::{detach, method, standalone};
 use belay_decide::hold;
-use belay_decide::policy::{self, Mode, OnBlocked};
+use belay_decide::policy::{Mode, OnBlocked};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
@@ -151,12 +151,6 @@ impl Handovers {
             .flat_map(|policy| &policy.view.settings.ignore_evictors)
     }
 
-    /// Returns whether the workload has `belay.dev/handover: "Off"`. The input has it only for Deployments and Rollouts.
-    pub(super) fn is_opted_out(&self, workload: &Workload) -> bool {
-        self.find(workload)
-            .is_some_and(|(_, deployment)| policy::is_opted_out(deployment.handover.as_deref()))
-    }
-
     /// Adds a pod of a Deployment or Rollout to its group. It skips a detached pod, which already has a replacement.
     pub(super) fn add_pod(
         &mut self,
@@ -201,7 +195,7 @@ impl Handovers {
     }
 
     /// Sets [`PodFacts::handover`] for the pods that the webhook would hold. For the other Deployments and Rollouts,
-    /// unless they keep data, records the handovers that an opt-in ([`Workload::opt_in`]) and `belay drain` would
+    /// unless they keep data or have opted out, records the handovers that an opt-in ([`Workload::opt_in`]) and `belay drain` would
     /// provide. Does nothing if the configuration disables handovers.
     pub(super) fn decide(
         &self,
@@ -235,7 +229,7 @@ impl Handovers {
             }
 
             // Two copies of a data store split its data.
-            if is_held || workload.keeps_data {
+            if is_held || workload.keeps_data || workload.is_opted_out {
                 continue;
             }
 

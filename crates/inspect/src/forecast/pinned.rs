@@ -18,7 +18,6 @@ use belay_objects::{Node, NodeConstraint, PersistentVolume, PersistentVolumeSpec
 use jiff::Timestamp;
 
 use super::claims::{Claims, claim_names};
-use super::handovers::Handovers;
 use super::indexes::PodIndex;
 use super::installation::Installation;
 
@@ -78,7 +77,6 @@ impl PinnedPods {
         self,
         installation: &Installation,
         claims: &Claims,
-        handovers: &Handovers,
         now: Timestamp,
         facts: &mut Facts,
     ) {
@@ -113,7 +111,7 @@ impl PinnedPods {
             let would_stop =
                 pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
             let is_last = evicts_pinned_last && pod.needs_own_node;
-            if is_last && would_stop && !handovers.is_opted_out(&facts.workloads[pod.workload]) {
+            if is_last && would_stop && !facts.workloads[pod.workload].is_opted_out {
                 pod.pinned = predict_last_pod(installation, view, now);
             }
         }

@@ -151,7 +151,7 @@ impl Terminations {
                 .filter(|pod| !unreachable.contains(&pod.index))
         };
         let stuck_finalizers: HashSet<&String> = reachable()
-            .filter(|pod| pod.is_overdue(now))
+            .filter(|pod| pod.is_overdue(observed_at))
             .flat_map(|pod| &pod.finalizers)
             .collect();
         for pod in reachable() {

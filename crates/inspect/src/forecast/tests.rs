@@ -7,6 +7,7 @@ mod ongoing;
 mod operators;
 mod releases;
 mod roles;
+mod second_replica;
 mod storage;
 
 use std::path::Path;
@@ -1040,6 +1041,28 @@ fn owner_that_is_not_a_controller_manages_every_kind() {
                 .map(|manager| manager.name.as_str()),
             Some("App shop"),
             "{kind}"
+        );
+    }
+}
+
+#[test]
+fn finalizer_is_judged_at_the_time_of_the_dump() {
+    for (last_change, is_stuck) in [
+        ("2026-01-01T01:00:10Z", false),
+        ("2026-01-01T02:00:00Z", true),
+    ] {
+        let mut deleted = pod("deleted");
+        deleted["metadata"]["finalizers"] = json!(["example.com/cleanup"]);
+        deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T01:00:00Z");
+        let mut newest = pod("newest");
+        newest["metadata"]["creationTimestamp"] = json!(last_change);
+
+        let facts = facts_of(cluster(&[deleted, newest]), None);
+        let termination = &facts.pods[0].termination;
+        assert_eq!(
+            matches!(termination, belay_forecast::Termination::StuckFinalizer(_)),
+            is_stuck,
+            "{termination:?}"
         );
     }
 }

@@ -12,22 +12,11 @@ fn partial(message: impl Into<String>) -> Warning {
 
 /// Returns the warnings about the related objects, the fields and the inputs of busy rules that were not read.
 pub(crate) fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
-    let mut warnings = Vec::new();
-    if related.has_old_snapshot {
-        warnings.push(partial(
-            "The snapshot is from an older version of Belay, so it has no workloads, Services, webhook configurations \
-             or preStop hooks, and does not show whether Belay is installed. Run `belay snapshot` again.",
-        ));
-    } else {
-        if related.lacks_security_contexts {
-            warnings.push(partial(
-                "The snapshot is from an older version of Belay, so it has no finalizers, security contexts or webhook \
-                 rules, and does not show who manages a workload. Run `belay snapshot` again.",
-            ));
-        }
+    let mut warnings = Vec::from_iter(old_snapshot(related));
+    if !related.has_old_snapshot {
         if !related.has_read(RelatedKind::Service) {
             warnings.push(partial(
-                "The input has no Services, so preStop hooks and webhook backends are not checked.",
+                "The input has no Services, so preStop hooks and webhook backends are not checked, and no second replica is suggested.",
             ));
         }
         if !installation.is_present()
@@ -48,6 +37,24 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
     }
 
     warnings
+}
+
+/// Returns the warning that lists what the oldest snapshot of the input lacks.
+fn old_snapshot(related: &Related) -> Option<Warning> {
+    let lacks = if related.has_old_snapshot {
+        "has no workloads, Services, webhook configurations or preStop hooks, and does not show whether Belay is installed"
+    } else if related.lacks_security_contexts {
+        "has no finalizers, security contexts, webhook rules, preStop sleeps, data stores or virtual machines, and \
+         does not show who manages a workload"
+    } else if related.has_unversioned_snapshot {
+        "has neither the data directories of databases nor the reclaim policies of volumes. Before 0.6.0, snapshots \
+         also lack preStop sleeps, data stores and virtual machines"
+    } else {
+        return None;
+    };
+    Some(partial(format!(
+        "The snapshot is from an older version of Belay, so it {lacks}. Run `belay snapshot` again."
+    )))
 }
 
 fn unknown_installation(installation: &Installation) -> Warning {

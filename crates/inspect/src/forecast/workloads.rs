@@ -176,6 +176,7 @@ impl Workloads {
             autoscaler: spec.and_then(|spec| spec.autoscaler.clone()),
             has_load_balancer: services.iter().any(|service| service.is_load_balancer),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
+            is_opted_out: spec.is_some_and(|spec| spec.is_opted_out),
             keeps_data: pod.spec.keeps_data(),
             ..Workload::default()
         };

@@ -1,7 +1,7 @@
 //! Groups the findings of a forecast into sections and entries.
 
 use belay_core::wording::{MAX_SHOWN, list_at_most, plural};
-use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, outage_length};
+use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
 
 use crate::words::{counted, grouped, list_within_width};
 
@@ -82,8 +82,8 @@ enum Group {
 
 /// Returns one section per severity for the findings that are not accepted, and one for those that manifests remove.
 pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> {
-    // `removed` is only set with `-f`. Each finding then needs its own entry, to show its manifest's line and its fix.
-    let detail = if forecast.removed.is_some() {
+    // `removed` is only set with `-f`. A few findings then have their own entries, to show their lines and fixes.
+    let detail = if forecast.removed.is_some() && forecast.open_findings().count() <= MAX_LISTED {
         Detail::Full
     } else {
         detail
@@ -320,13 +320,14 @@ fn title_notes(finding: &Finding, detail: Detail) -> String {
 }
 
 /// Returns how long the workload is down, if it is.
-pub(crate) fn extent(Finding { impact, .. }: &Finding) -> Option<String> {
-    let length = outage_length(impact.seconds, impact.grace_seconds);
+pub(crate) fn extent(finding: &Finding) -> Option<String> {
+    let impact = finding.impact;
+    let length = finding.outage();
     match impact.seconds {
         _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
         0 => None,
         _ if impact.times > 1 => Some(format!("{length}, {} times", impact.times)),
-        _ => Some(length),
+        _ => Some(length.to_string()),
     }
 }
 

@@ -23,6 +23,7 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
         accepted: false,
         source: None,
         related: Vec::new(),
+        expected_seconds: None,
         impact: Impact::default(),
         message: format!("Message for {name}."),
         fix: format!("# Comment\nkubectl scale deployment {name}"),
@@ -40,6 +41,7 @@ pub(crate) fn node(
         result,
         start_seconds,
         estimated_seconds,
+        expected_seconds: estimated_seconds,
         pods: Vec::new(),
     }
 }
@@ -67,6 +69,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
     Forecast {
         result: ForecastResult::Blocked,
         estimated_seconds: None,
+        expected_seconds: None,
         evictor: Some(ClientSettings {
             name: EvictionClient::default(),
             title: named("kubectl"),

@@ -14,7 +14,7 @@ use crate::words::grouped;
 /// The number of blockers that are explained in the list. More would displace the outages from the first screen.
 const MAX_EXPLAINED: usize = 5;
 
-/// Writes a summary, and then the details and fixes. Similar findings are collapsed, except with `-f`.
+/// Writes a summary, and then the details and fixes. Similar findings are collapsed, except for a few with `-f`.
 pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     let sections = sections(forecast, Detail::Collapsed);
     write_verdict(page, forecast);

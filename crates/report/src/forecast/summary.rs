@@ -131,7 +131,10 @@ fn longest_wait(forecast: &Forecast) -> Option<String> {
         return None;
     }
 
-    let wait = forecast.longest_wait.as_ref()?;
+    let wait = forecast
+        .longest_wait
+        .as_ref()
+        .filter(|wait| !wait.is_usual())?;
     let time = duration(wait.seconds);
     let cause = wait
         .busy_rule
@@ -224,15 +227,15 @@ fn explain_completes(forecast: &Forecast, total: &str) -> String {
         "will"
     };
     let time = forecast
-        .estimated_length()
+        .duration()
         .map(|length| format!(" in {length}"))
         .unwrap_or_default();
     let forced = match names_with_result(forecast, NodeResult::Forced).len() {
         0 => String::new(),
-        count => format!(", {count} by force"),
+        count => format!(" ({count} by force)"),
     };
 
-    format!("{total} {verb} drain{time}{forced}")
+    format!("{total} {verb} drain{forced}{time}")
 }
 
 fn explain_blocked(forecast: &Forecast, total: &str) -> String {

@@ -66,7 +66,7 @@ fn headline_explains_each_result() {
         (
             ForecastResult::Completes,
             NodeResult::Forced,
-            "1 node will drain in about 1 min 30 s, 1 by force",
+            "1 node will drain (1 by force) in about 1 min 30 s",
         ),
         (
             ForecastResult::Blocked,
@@ -90,6 +90,7 @@ fn headline_explains_each_result() {
             result,
             nodes,
             estimated_seconds: Some(90),
+            expected_seconds: Some(90),
             findings: Vec::new(),
             ..complete()
         };
@@ -450,8 +451,8 @@ fn wide_has_one_row_per_node_and_pod() {
         .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
         .collect();
     for expected in [
-        "n1 Drained 0 s 30 s 1",
-        "n2 Blocked 30 s - 1",
+        "n1 Drained 30 s 30 s 0 s 1",
+        "n2 Blocked - - 30 s 1",
         "POD NODE OUTCOME TO EVICTED READY REASON",
         "shop/web n1 Moved web-to 0 s 10 s",
         "shop/db n2 Blocked - - - BudgetAllowsNone",
@@ -561,9 +562,13 @@ fn drain_shows_every_finding_above_warning_and_no_flag_of_forecast() {
 
 #[test]
 fn drain_shows_no_duration_for_an_outage_that_awaits_the_node() {
-    for (awaits_node, expected) in [(false, "(about 40 s"), (true, "(until its node returns")] {
+    for (awaits_node, expected) in [
+        (false, "(about 13 s, at most 40 s"),
+        (true, "(until its node returns"),
+    ] {
         let mut outage = finding(Severity::Downtime, FindingReason::NoReplicaLeft, "db");
         outage.impact.seconds = 40;
+        outage.expected_seconds = Some(13);
         outage.impact.awaits_node = awaits_node;
         let forecast = Forecast {
             findings: vec![outage],
@@ -572,5 +577,25 @@ fn drain_shows_no_duration_for_an_outage_that_awaits_the_node() {
 
         let text = rendered(write_for_drain, &forecast, None);
         assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+fn manifests_with_many_findings_are_collapsed() {
+    for (count, messages) in [(5, 5), (100, 1)] {
+        let warning = |number| {
+            finding(
+                Severity::Warning,
+                FindingReason::NoPreStop,
+                &format!("app-{number}"),
+            )
+        };
+        let forecast = Forecast {
+            findings: (0..count).map(warning).collect(),
+            removed: Some(Vec::new()),
+            ..complete()
+        };
+        let text = rendered(write_screen, &forecast, None);
+        assert_eq!(text.matches("Message for").count(), messages, "{text}");
     }
 }

@@ -7,6 +7,7 @@ use belay_core::annotations::SafeToEvict;
 use belay_core::eviction::Controller;
 use belay_core::labels::OS;
 use belay_core::managers::is_system_namespace;
+use belay_core::operators::Operator;
 
 use super::Builder;
 use crate::ids::{IdVec, NodeId, PodId};
@@ -114,7 +115,9 @@ pub(super) fn find(cluster: &Cluster) -> HashMap<String, String> {
 ///
 /// An operator marks its pod as safe to evict if it supports the removal of nodes, and then protects data with a budget.
 fn storage_operator(cluster: &Cluster, pod: PodId) -> Option<String> {
-    let Controller::NodeOperator(operator) = cluster.pods[pod].eviction.controller else {
+    let Controller::NodeOperator(operator @ Operator::Longhorn) =
+        cluster.pods[pod].eviction.controller
+    else {
         return None;
     };
     if cluster.pods[pod].drain.safe_to_evict == Some(SafeToEvict::True) {

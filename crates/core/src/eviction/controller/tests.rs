@@ -1,4 +1,48 @@
+use std::collections::BTreeMap;
+
 use super::*;
+
+/// A pod with these entries as both its labels and its annotations.
+fn pod(entries: &BTreeMap<String, String>) -> PodIdentity<'_> {
+    PodIdentity {
+        namespace: "shop",
+        name: "web",
+        labels: entries,
+        annotations: entries,
+    }
+}
+
+#[test]
+fn guard_pod_of_openshift_belongs_to_its_node() {
+    let labels = BTreeMap::from([("app".to_owned(), "guard".to_owned())]);
+    let guard = PodIdentity {
+        namespace: "openshift-etcd",
+        name: "etcd-guard-master-0",
+        ..pod(&labels)
+    };
+    assert_eq!(
+        Controller::new(&guard, []),
+        Controller::NodeOperator(Operator::OpenShift)
+    );
+
+    let no_labels = BTreeMap::new();
+    for other in [
+        PodIdentity {
+            namespace: "shop",
+            ..guard
+        },
+        PodIdentity {
+            name: "debug",
+            ..guard
+        },
+        PodIdentity {
+            labels: &no_labels,
+            ..guard
+        },
+    ] {
+        assert_eq!(Controller::new(&other, []), Controller::None, "{other:?}");
+    }
+}
 
 #[test]
 fn pod_is_classified_by_its_owners() {
@@ -53,11 +97,11 @@ fn pod_is_classified_by_its_owners() {
                 is_controller,
             });
         assert_eq!(
-            Controller::new(&BTreeMap::new(), references),
+            Controller::new(&pod(&BTreeMap::new()), references),
             expected,
             "{owners:?}"
         );
     }
     let mirror = BTreeMap::from([(MIRROR.to_owned(), "hash".to_owned())]);
-    assert_eq!(Controller::new(&mirror, []), Controller::Kubelet);
+    assert_eq!(Controller::new(&pod(&mirror), []), Controller::Kubelet);
 }

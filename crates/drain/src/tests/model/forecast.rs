@@ -78,8 +78,7 @@ impl Model {
 
         let related = ForecastHeader {
             read: RelatedKind::ALL.map(|kind| kind.name().to_owned()).into(),
-            has_security_contexts: true,
-            ..ForecastHeader::default()
+            ..ForecastHeader::current()
         };
         lists.finish(Header {
             read: Kind::ALL

@@ -354,7 +354,7 @@ fn next_node_waits_for_its_own_workloads_and_downtime_adds_up() {
         assert_eq!(
             (
                 plan.forecast.nodes[1].start_seconds,
-                plan.downtime["Deployment/shop/web"]
+                plan.downtime["Deployment/shop/web"].map(|outage| outage.limit)
             ),
             (start, downtime)
         );

@@ -1,7 +1,7 @@
 //! Forecasts for KubeVirt, Zalando's Postgres operator and Longhorn's share manager.
 
 use belay_forecast::FindingReason::{self, *};
-use belay_forecast::{Course, NodeSelection, Outage};
+use belay_forecast::{Baseline, Course, ForecastResult, NodeSelection, Outage};
 
 use super::*;
 
@@ -73,12 +73,15 @@ fn instance(strategy: &str, migratable: &str) -> Value {
     instance
 }
 
+/// The budget that older versions of KubeVirt create.
+fn machine_budget() -> Value {
+    let labels = &launcher()["metadata"]["labels"];
+    let budget = budget("kubevirt-disruption-budget-a", labels);
+    owned(budget, "kubevirt.io/v1", VMI, "erp")
+}
+
 fn virtual_machines() -> Vec<Case> {
-    let old_budget = budget(
-        "kubevirt-disruption-budget-a",
-        &launcher()["metadata"]["labels"],
-    );
-    let old_budget = owned(old_budget, "kubevirt.io/v1", VMI, "erp");
+    let old_budget = machine_budget();
     let mut pinned = launcher();
     pinned["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "node-1"});
     let mut quota = object(
@@ -165,6 +168,70 @@ fn anonymized_snapshot_shows_which_virtual_machines_migrate() {
         let forecast = forecast_of(read(str::from_utf8(&snapshot).unwrap()), &query);
         assert_eq!(reasons(&forecast), expected, "{name}");
     }
+}
+
+#[test]
+fn migration_of_a_machine_that_was_not_read_is_an_assumption() {
+    for (instance, is_assumed) in [(None, true), (Some(instance("LiveMigrate", "True")), false)] {
+        let mut objects = vec![launcher(), machine_budget()];
+        objects.extend(instance);
+        let forecast = drain_first_node(on_three_nodes(&objects), "kubectl");
+        let message = &forecast.findings[0].message;
+        assert_eq!(message.contains("assumed"), is_assumed, "{message}");
+    }
+}
+
+#[test]
+fn guard_pods_of_openshift_return_with_their_nodes() {
+    let mut guards = budget("etcd-guard-pdb", &json!({"app": "guard"}));
+    guards["spec"]["minAvailable"] = json!(2);
+    let mut objects = vec![guards];
+    for node in ["node-1", "node-2", "node-3"] {
+        let mut guard = pod(&format!("etcd-guard-{node}"));
+        guard["metadata"]["labels"] = json!({"app": "guard"});
+        guard["spec"]["nodeName"] = json!(node);
+        objects.push(guard);
+    }
+    for object in &mut objects {
+        object["metadata"]["namespace"] = json!("openshift-etcd");
+    }
+
+    for client in ["kubectl", "belay"] {
+        let drain = Drain {
+            maintenance_seconds: Some(60),
+            ..drain_by(client)
+        };
+        let forecast = forecast_of(on_three_nodes(&objects), &Query::Drain(drain));
+        assert_eq!(
+            (forecast.result, reasons(&forecast)),
+            (ForecastResult::Completes, Vec::new()),
+            "{client}"
+        );
+    }
+
+    let drain = Drain {
+        nodes: NodeSelection::Named(vec!["node-1".into(), "node-2".into()]),
+        ..Drain::default()
+    };
+    let cordoned = forecast_of(on_three_nodes(&objects), &Query::Drain(drain));
+    assert_eq!(cordoned.result, ForecastResult::Blocked);
+}
+
+#[test]
+fn accepted_closed_budget_covers_its_operator() {
+    let roles = ["master", "replica"];
+    let before = drain_first_node(on_three_nodes(&postgres(&roles, "unknown")), "kubectl");
+    let mut after = drain_first_node(
+        on_three_nodes(&postgres(&roles, "postgres-operator")),
+        "kubectl",
+    );
+    assert_eq!(
+        [reasons(&before), reasons(&after)],
+        [[BudgetAllowsNone], [BudgetManagedByOperator]]
+    );
+
+    after.accept(&Baseline::from(&before));
+    assert_eq!(after.open_findings().next(), None);
 }
 
 #[test]

@@ -212,3 +212,35 @@ fn snapshots_of_releases_give_the_same_plan_apart_from_corrections() {
         );
     }
 }
+
+#[test]
+fn older_snapshot_causes_one_warning_even_if_it_is_rewritten() {
+    let rewritten = |text: &str| {
+        let mut snapshot = Vec::new();
+        read(text).write(&mut snapshot).unwrap();
+        String::from_utf8(snapshot).unwrap()
+    };
+    let table = [
+        (include_str!("releases/dump.json"), None),
+        (
+            include_str!("releases/0.2.0.json"),
+            Some("security contexts"),
+        ),
+        (include_str!("releases/0.5.0.json"), Some("preStop sleeps")),
+        (
+            include_str!("releases/0.6.0.json"),
+            Some("data directories"),
+        ),
+    ];
+    for (text, lacks) in table {
+        let again = rewritten(text);
+        assert_eq!(again.contains("writtenBy"), lacks.is_none());
+
+        for text in [text, &again] {
+            let mut warnings = forecast_all(text).warnings;
+            warnings.retain(|warning| warning.message.contains("older version"));
+            assert_eq!(warnings.len(), usize::from(lacks.is_some()), "{warnings:?}");
+            assert!(lacks.is_none_or(|text| warnings[0].message.contains(text)));
+        }
+    }
+}

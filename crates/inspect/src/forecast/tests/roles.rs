@@ -156,7 +156,7 @@ fn forecast_follows_the_roles() {
             has_budgets: false,
             drained: &["node-1", "node-2"],
             // kubectl can drain the second node before the former primary is ready.
-            with_kubectl: &[NoReplicaLeft, PrimaryEvicted],
+            with_kubectl: &[PrimaryEvicted, NoReplicaLeft],
             // The standby becomes the primary, and later has its own switchover.
             with_belay: &[PrimaryEvicted, BudgetManagedByOperator],
             ..Case::default()
@@ -250,4 +250,38 @@ fn budget_is_not_overridden_while_a_standby_lacks_its_pod() {
             .overrides;
         assert_eq!(!overrides.refused.is_empty(), is_refused, "{instance}");
     }
+}
+
+#[test]
+fn only_an_evicted_primary_is_expected_to_need_three_minutes() {
+    let case = Case {
+        has_budgets: false,
+        ..Case::default()
+    };
+    let mut objects = case.objects();
+    for pod in objects.iter_mut().filter(|object| object["kind"] == "Pod") {
+        pod["spec"]["terminationGracePeriodSeconds"] = json!(1800);
+    }
+    let forecast = |client| {
+        let drain = Drain {
+            nodes: NodeSelection::Named(vec!["node-1".into()]),
+            ..drain_by(client)
+        };
+        forecast_of(cluster(&objects), &Query::Drain(drain))
+    };
+
+    let evicted = forecast("kubectl");
+    assert_eq!(
+        evicted.findings[0].outage().to_string(),
+        "about 3 min, at most 30 min"
+    );
+    assert_eq!(evicted.expected_seconds, Some(180));
+
+    let switched = forecast("belay");
+    assert!(switched.expected_seconds.unwrap() < 60, "{switched:#?}");
+    let risk = switched.timeout_risk(0).unwrap();
+    assert!(
+        risk.contains("node node-1") && risk.contains("pod shop/db-1"),
+        "{risk}"
+    );
 }
