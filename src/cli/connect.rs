@@ -171,8 +171,9 @@ impl ConnectArgs {
 
         if let Some(user) = &self.user {
             config.auth_info.impersonate = Some(user.clone());
-            config.auth_info.impersonate_groups =
-                (!self.groups.is_empty()).then(|| self.groups.clone());
+        }
+        if !self.groups.is_empty() {
+            config.auth_info.impersonate_groups = Some(self.groups.clone());
         }
 
         let request_timeout = (!self.request_timeout.is_zero()).then_some(self.request_timeout);

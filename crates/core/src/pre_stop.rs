@@ -36,6 +36,9 @@ pub fn sleep_seconds<'a>(
 
     let argument = sleep_arguments(command)?.next()?;
     let duration = argument.split([';', '&']).next()?;
+    if duration == "infinity" {
+        return Some(u32::MAX);
+    }
     let number = duration.trim_end_matches(char::is_alphabetic);
     let unit = match &duration[number.len()..] {
         "" | "s" => 1,

@@ -131,8 +131,6 @@ pub struct Workload {
     pub injectors: Vec<String>,
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
-    /// A claim that every replica would mount, and that is not in the input.
-    pub unread_claim: Option<String>,
     /// How many of an operator's instances have a claim. That includes an instance whose pod is missing.
     pub instances_with_claims: usize,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].

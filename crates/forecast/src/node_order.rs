@@ -152,7 +152,8 @@ fn rank(inventory: &Inventory<'_>, name: &String, mut pods: Vec<PodIndex>) -> Ra
 }
 
 /// Tries twice the requested `--parallel`, or a quarter of the nodes if that is more, but at most all nodes. Returns
-/// that value and the seconds that it is expected to save if that is more than a fifth of the time, and the result is [no worse](is_no_worse).
+/// that value, and the seconds that it is expected to save. Returns `None` unless it saves more than a fifth of the time,
+/// with a result that is [no worse](is_no_worse).
 pub(crate) fn faster(
     inventory: &mut Inventory<'_>,
     drain: &Drain,

@@ -161,19 +161,24 @@ impl Forecast {
             return None;
         }
 
+        if maintenance_seconds > self.evictor.as_ref()?.timeout_seconds? {
+            return Some(
+                "the maintenance takes longer than --timeout, which stops the run".to_owned(),
+            );
+        }
+
         let noun = if slow.len() == 1 { "node" } else { "nodes" };
         let nodes = list_at_most(&slow, 3);
-        let risk = format!("{noun} {nodes} can take longer than --timeout");
-        // A slow maintenance does not depend on any pod.
-        let has_slow_drain = self.slow_nodes(0).next().is_some();
-        Some(match &self.longest_wait {
-            Some(wait) if has_slow_drain => format!(
-                "{risk}; the longest wait is for pod {}, at most {}",
-                wait.pod,
-                format_duration(wait.seconds)
-            ),
-            _ => risk,
-        })
+        let cause = self.longest_wait.as_ref().map_or(String::new(), |wait| {
+            let limit = format_duration(wait.seconds);
+            format!(
+                "; the longest wait is for pod {}, at most {limit}",
+                wait.pod
+            )
+        });
+        Some(format!(
+            "{noun} {nodes} can take longer than --timeout, which stops the run{cause}"
+        ))
     }
 
     /// Returns the findings that explain the result, including the accepted and omitted ones.

@@ -135,7 +135,9 @@ impl CommandLine<'_> {
             .is_some_and(|image| image.split(':').next() == Some(KARPENTER));
         has_retained_image
             || arguments.any(|argument| {
-                argument.contains(SPOT_TO_SPOT) || argument.starts_with("--preference-policy")
+                argument.contains(SPOT_TO_SPOT)
+                    || argument.starts_with("--preference-policy")
+                    || argument.starts_with("--ignore-dra-requests")
             })
     }
 }

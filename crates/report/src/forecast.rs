@@ -193,7 +193,7 @@ fn write_pods(page: &mut Page, forecast: &Forecast) {
         "READY",
     ];
     page.gap();
-    page.heading("Pods", "");
+    page.heading("Pods", " (with full grace periods)");
     page.table(&head, "REASON", &rows);
 }
 

@@ -232,7 +232,11 @@ fn read_document(
         return result;
     }
 
-    if !text.rewind() {
+    // Many aliases stop the reading by item before it has reached the size limit.
+    let has_stopped_at_alias = matches!(&result, Err(error) if matches!(error.cause, Cause::Alias));
+    let is_too_large = !text.rewind()
+        || (has_stopped_at_alias && block::document_end(text)? > limits::MAX_DOCUMENT_BYTES);
+    if is_too_large {
         return explain_unresolved_alias(result, collector, mark);
     }
     collector.roll_back(mark);

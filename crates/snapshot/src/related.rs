@@ -18,6 +18,10 @@ impl StoredKind for RelatedKind {
 
 /// The objects of each [`RelatedKind`], reduced to the fields that Belay reads.
 #[derive(Clone, Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each old format lacks other facts"
+)]
 pub struct Related {
     /// What was read, and the verdicts of busy rules.
     pub header: ForecastHeader,
@@ -167,6 +171,7 @@ impl Related {
         }
 
         let merged = &mut self.header;
+        merged.written_by = merged.written_by.take().or(written_by);
         merged.read.extend(read);
         // The last snapshot wins, so that repeating a header cannot grow the lists.
         merged.unread = unread
@@ -188,7 +193,10 @@ impl Related {
         let written_by = if self.has_unversioned_snapshot {
             None
         } else {
-            ForecastHeader::current().written_by
+            self.header
+                .written_by
+                .clone()
+                .or(ForecastHeader::current().written_by)
         };
         Some(ForecastHeader {
             written_by,

@@ -27,3 +27,11 @@ fn sleep_has_a_duration_only_if_the_hook_declares_one() {
         assert_eq!(of_script(script), None, "{script}");
     }
 }
+
+#[test]
+fn endless_sleep_uses_any_grace_period() {
+    assert_eq!(
+        sleep_seconds(None, ["sleep", "infinity"].into_iter()),
+        Some(u32::MAX)
+    );
+}

@@ -313,8 +313,7 @@ impl Candidates<'_> {
     /// harm the application.
     fn second_replica(&self) -> Option<Change> {
         let facts = self.facts();
-        let is_safe = facts.exclusive_claim.is_none()
-            && risk_of_second_replica(self.inventory, facts).is_none();
+        let is_safe = risk_of_second_replica(self.inventory, self.workload).is_none();
         let is_scalable = facts.kind.resource().is_some()
             && !facts.is_inferred
             && facts

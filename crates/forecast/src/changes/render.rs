@@ -11,7 +11,8 @@ use crate::fixes::{self, safe};
 use crate::inventory::Inventory;
 use crate::report::{BelayState, OptIn};
 
-const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
+const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.\n\
+                                    # It does not if it keeps sessions or other state in memory, or runs scheduled work.";
 const TWO_COPIES: &str =
     "# A handover briefly runs two copies, which can split data or do a job twice.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
@@ -27,10 +28,9 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
     let text = render_changes(inventory, fix);
     // What rules out a second replica can rule out a handover too, and only the user knows.
     if let [Change::OptIn { workload }] = fix
-        && let Some(risk) =
-            fixes::risk_of_second_replica(inventory, &inventory.workloads[*workload])
+        && let Some(risk) = fixes::risk_of_second_replica(inventory, *workload)
     {
-        return format!("{}\n{text}", fixes::comment(&risk));
+        return format!("{}\n{text}", fixes::comment(risk));
     }
     text
 }
@@ -289,7 +289,8 @@ pub(super) fn opt_in(inventory: &Inventory<'_>, workload: usize) -> Option<OptIn
     }
 }
 
-/// Returns `None` if the opt-in must be in the manifest.
+/// Returns `None` if the opt-in must be in the manifest. Without `--overwrite`, kubectl keeps an existing value, such as a
+/// misspelled `Off`.
 fn annotate(inventory: &Inventory<'_>, workload: usize) -> Option<String> {
     if !manifest::can_annotate(inventory, workload) {
         return None;
@@ -302,6 +303,6 @@ fn annotate(inventory: &Inventory<'_>, workload: usize) -> Option<String> {
         name,
     } = CommandTarget::new(inventory, workload);
     Some(format!(
-        "{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite"
+        "{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN}"
     ))
 }

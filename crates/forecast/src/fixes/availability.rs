@@ -6,7 +6,6 @@ use belay_plan_types::Reason;
 use belay_simulate::drain::Obstacle;
 
 use super::{comment, new_nodes_hint};
-use crate::facts::Workload;
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 
@@ -113,7 +112,7 @@ pub(crate) fn downtime(
     match (placement, storage) {
         (Some(placement), Some(storage)) => format!("{placement}\n{storage}"),
         (Some(fix), None) | (None, Some(fix)) => fix,
-        (None, None) => singleton_advice(inventory, workload).unwrap_or_else(|| match outage {
+        (None, None) => singleton_advice(inventory, index).unwrap_or_else(|| match outage {
             Some(scope) => outage_downtime(inventory, index, scope.topology_key()),
             None => drain_downtime(inventory, index),
         }),
@@ -129,11 +128,11 @@ fn exclusive_claim(name: &str) -> String {
 }
 
 /// Returns the advice for a single replica that cannot simply be doubled.
-fn singleton_advice(inventory: &Inventory<'_>, workload: &Workload) -> Option<String> {
-    if !workload.lacks_second_replica() {
+fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
+    if !inventory.workloads[index].lacks_second_replica() {
         return None;
     }
-    let risk = risk_of_second_replica(inventory, workload)?;
+    let risk = risk_of_second_replica(inventory, index)?;
     Some(comment(&format!(
         "Accept the downtime, or use the application's high-availability mode. {risk}"
     )))
@@ -142,8 +141,9 @@ fn singleton_advice(inventory: &Inventory<'_>, workload: &Workload) -> Option<St
 /// Returns why a second replica can harm the application, unless the input shows a server without state.
 pub(crate) fn risk_of_second_replica(
     inventory: &Inventory<'_>,
-    workload: &Workload,
-) -> Option<String> {
+    index: usize,
+) -> Option<&'static str> {
+    let workload = &inventory.workloads[index];
     let risk = if workload.keeps_data {
         "The pod's image or port indicates that it keeps data, which a second copy would split."
     } else if workload.is_recreated {
@@ -153,10 +153,8 @@ pub(crate) fn risk_of_second_replica(
     } else if workload.is_stateful_set() {
         "A StatefulSet's second pod starts without the data of the first, so the application must be configured to \
          replicate it."
-    } else if let Some(claim) = &workload.unread_claim {
-        &format!(
-            "PersistentVolumeClaim {claim} is not in the input, so it is unknown whether two pods can share it."
-        )
+    } else if inventory.has_volumes(index) {
+        "The pod has a PersistentVolumeClaim or a hostPath volume, whose data two pods may corrupt."
     } else if workload.has_service() {
         return None;
     } else if inventory.lacks_services {
@@ -164,7 +162,7 @@ pub(crate) fn risk_of_second_replica(
     } else {
         "No Service selects the pod, so it may be a bot, a scheduler or a controller that must run only once."
     };
-    Some(risk.to_owned())
+    Some(risk)
 }
 
 fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {

@@ -61,15 +61,14 @@ fn relax_limit(inventory: &Inventory<'_>, index: usize, budget_name: &str) -> St
         safe(budget_name)
     );
     let workload = &inventory.workloads[index];
-    let scale = if workload.lacks_second_replica()
-        && risk_of_second_replica(inventory, workload).is_some()
-    {
-        "Use the application's high-availability mode"
-    } else if workload.autoscaler.is_some() {
-        "Raise the autoscaler's minimum"
-    } else {
-        "Add replicas if the application supports them"
-    };
+    let scale =
+        if workload.lacks_second_replica() && risk_of_second_replica(inventory, index).is_some() {
+            "Use the application's high-availability mode"
+        } else if workload.autoscaler.is_some() {
+            "Raise the autoscaler's minimum"
+        } else {
+            "Add replicas if the application supports them"
+        };
     let effect = if inventory.desired_pods(index) == 1 {
         "stops the only pod"
     } else {

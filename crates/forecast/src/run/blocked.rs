@@ -122,6 +122,22 @@ impl Run<'_> {
     ) -> (FindingReason, bool) {
         let inventory = self.inventory;
         let all_pods = usage.pods.max(inventory.expected_pods(budget));
+        let is_with_its_node = |other: &PodIndex| {
+            inventory.belongs_to_node(*other) && self.replica(*other).stage == Stage::Absent
+        };
+        let awaiting_nodes = self.budget_pods(budget).filter(is_with_its_node).count() as u32;
+        if awaiting_nodes > 0 && inventory.allows(budget, all_pods + awaiting_nodes, true) {
+            let reason = FindingReason::BudgetUsedByPendingPods;
+            self.describe(pod, reason, || Description {
+                message: messages::used_by_pending(
+                    inventory,
+                    budget,
+                    "it runs only on its own node, which has not returned",
+                ),
+                fix: fixes::comment("Uncordon each node before the next one is drained."),
+            });
+            return (reason, false);
+        }
         if !inventory.allows(budget, all_pods, true) {
             return self.describe_closed_budget(pod, budget, usage);
         }

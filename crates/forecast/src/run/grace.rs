@@ -19,6 +19,12 @@ impl Run<'_> {
         self.inventory.stop_seconds(pod, self.role(pod))
     }
 
+    /// Like [`Self::stop_seconds`], but at most the time for which the client waits.
+    pub(super) fn awaited_stop_seconds(&self, pod: PodIndex) -> u64 {
+        self.stop_seconds(pod)
+            .min(self.drain_timeout(pod).unwrap_or(u64::MAX))
+    }
+
     /// Returns the assumed exit time of a pod that is not stuck. Unless the deletion is forced or assumed, it also
     /// checks whether the pod's termination can make the drain outlast the client's timeout.
     pub(super) fn assume_exit(

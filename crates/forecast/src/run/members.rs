@@ -178,7 +178,7 @@ impl Run<'_> {
         }
 
         let workload = inventory.pod(pod).workload;
-        let downtime = self.restart_seconds(pod);
+        let downtime = self.awaited_stop_seconds(pod) + inventory.startup_seconds(pod);
         let fewest = self.health.ready_pods(workload) - together;
         for reason in inventory.shortages_with(pod, fewest) {
             self.findings
@@ -201,12 +201,5 @@ impl Run<'_> {
             fix: fixes::RAISE_TIMEOUT.to_owned(),
         });
         self.report(pod, reason, node, false);
-    }
-
-    /// Returns the longest time from the pod's eviction until its replacement is ready.
-    fn restart_seconds(&self, pod: PodIndex) -> u64 {
-        let timeout = self.drain_timeout(pod);
-        let stop_seconds = self.stop_seconds(pod).min(timeout.unwrap_or(u64::MAX));
-        stop_seconds + self.inventory.startup_seconds(pod)
     }
 }

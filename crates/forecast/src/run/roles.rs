@@ -135,7 +135,7 @@ impl<'a> Run<'a> {
         });
         self.report(pod, reason, node, is_certain);
         self.findings
-            .add_downtime(self.key(pod, reason), Some(self.stop_seconds(pod)));
+            .add_downtime(self.key(pod, reason), Some(self.awaited_stop_seconds(pod)));
         self.health.exchange_labels(inventory, pod, standby);
     }
 }

@@ -5,7 +5,7 @@ use belay_core::managers::{Manager, ManagerKind};
 use super::{Cluster, DETACH};
 use crate::{Finding, OptIn};
 
-const COMMAND: &str = "kubectl annotate deployment web -n shop belay.dev/handover=Auto --overwrite";
+const COMMAND: &str = "kubectl annotate deployment web -n shop belay.dev/handover=Auto";
 const YAML: &str = "apiVersion: apps/v1\nkind: Deployment\n\
                     metadata: {name: web, namespace: shop, annotations: {belay.dev/handover: Auto}}";
 

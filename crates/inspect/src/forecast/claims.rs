@@ -145,8 +145,6 @@ impl Claims {
                     .is_some_and(|claim| claim.is_exclusive)
             };
             workload.exclusive_claim = names.iter().find(is_exclusive).cloned();
-            let is_unread = |name: &&String| self.get(&workload.namespace, name).is_none();
-            workload.unread_claim = names.iter().find(is_unread).cloned();
 
             let key = (workload.namespace.clone(), workload.name.clone());
             workload.instances_with_claims = self.instances.get(&key).map_or(0, HashSet::len);

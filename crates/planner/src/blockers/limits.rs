@@ -7,6 +7,9 @@ use super::blocker::{Blocker, BlockingObject};
 use crate::budget::Limit;
 use crate::context::PlanContext;
 
+/// A node often replaces three others, so a budget of up to this many nodes can prevent every merge.
+const SMALL_BUDGET: u32 = 2;
+
 /// Returns the first limit that allows no removal, among those that apply to these candidates.
 pub(super) fn first_exhausted<'a>(
     context: &'a PlanContext<'_>,
@@ -34,20 +37,20 @@ pub(super) fn exhausted_for_empty_nodes(cluster: &Cluster, limit: &Limit) -> Blo
     })
 }
 
-/// Describes the first budget that lets the candidate be removed only on its own, if there is one.
+/// Describes the first budget that is too small for many merges with the candidate, if there is one.
 pub(super) fn prevents_merge(context: &PlanContext<'_>, candidate: usize) -> Option<Blocker> {
     let cluster = context.cluster;
     let limits = context.limits_for(&[candidate]);
     let limit = limits
         .into_iter()
-        .find(|limit| limit.left == 1 && limit.min_size(cluster).is_none())?;
+        .find(|limit| limit.left <= SMALL_BUDGET && limit.min_size(cluster).is_none())?;
 
-    let single = blocker(cluster, limit, |pool, because| {
+    let small = blocker(cluster, limit, |pool, because| {
         format!(
-            "the disruption budgets of pool {pool} allow only one removal at a time, so no nodes can merge: {because}"
+            "the disruption budgets of pool {pool} allow too few removals at a time to merge nodes: {because}"
         )
     });
-    Some(single.optional_fix(limit.fix_for_merges(cluster)))
+    Some(small.optional_fix(limit.fix_for_merges(cluster)))
 }
 
 /// Describes a scheduled budget of 0 that will end. Returns `None` for other limits.

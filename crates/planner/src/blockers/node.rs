@@ -107,7 +107,7 @@ impl<'a> Blockers<'a> {
         })
     }
 
-    /// Returns the budget that does not allow removing the candidate together with another one.
+    /// Returns the budget that can prevent every merge with the candidate.
     pub(super) fn merge_limit(&self, node: NodeId) -> Option<Blocker> {
         let Eligibility::InUse(index) = *self.nodes.get(&node)? else {
             return None;

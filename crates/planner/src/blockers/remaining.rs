@@ -58,7 +58,7 @@ pub(crate) fn explain(
     remaining
 }
 
-/// Returns the `kept` nodes that have no cheaper alternative on their own, and whose budget prevents every merge.
+/// Returns the `kept` nodes that have no cheaper alternative on their own, and whose budget can prevent every merge.
 pub(crate) fn unmerged(
     cluster: &Cluster,
     options: &PlanOptions,

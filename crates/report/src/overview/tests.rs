@@ -10,7 +10,11 @@ fn warn(savings: &mut Savings, reason: WarningReason) {
 #[test]
 fn headline_states_the_total_and_how_certain_it_is() {
     type Edit = fn(&mut Savings);
-    let table: [(Edit, &str); 14] = [
+    let table: [(Edit, &str); 15] = [
+        (
+            |it| it.target.moves_to_spot = true,
+            "in 3 steps, with a move to spot nodes.",
+        ),
         (
             |_| {},
             "9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps.",

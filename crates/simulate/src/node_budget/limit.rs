@@ -189,22 +189,22 @@ impl Limit {
     /// Returns the change that lets an exhausted limit allow a removal, or `None` if it is enough to wait.
     pub fn fix(&self, cluster: &Cluster) -> Option<String> {
         if self.allowed == 0 {
-            self.fix_budget(cluster, "1 node")
+            self.fix_budget(cluster, "at least 1 node")
         } else {
             self.fix_broken_node(cluster)
         }
     }
 
-    /// Like [`Self::fix`], for a limit that allows one removal, although a merge needs several.
+    /// Like [`Self::fix`], for a limit that allows fewer removals than a merge needs.
     pub fn fix_for_merges(&self, cluster: &Cluster) -> Option<String> {
-        if self.allowed == 1 {
-            self.fix_budget(cluster, "3 nodes")
+        if self.disrupted.is_empty() {
+            self.fix_budget(cluster, "more nodes at a time")
         } else {
             self.fix_broken_node(cluster)
         }
     }
 
-    fn fix_budget(&self, cluster: &Cluster, minimum: &str) -> Option<String> {
+    fn fix_budget(&self, cluster: &Cluster, amount: &str) -> Option<String> {
         if self.opens_at.is_some() {
             return None;
         }
@@ -213,7 +213,7 @@ impl Limit {
         let fix = if self.zone.is_some() {
             format!("Raise the entry for {pool} in consolidation.zoneBudgets")
         } else {
-            format!("Change spec.disruption.budgets of NodePool {pool} to allow at least {minimum}")
+            format!("Change spec.disruption.budgets of NodePool {pool} to allow {amount}")
         };
         Some(fix)
     }

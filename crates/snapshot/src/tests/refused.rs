@@ -270,6 +270,10 @@ fn large_document_is_rejected_only_if_it_has_aliases() {
     };
     assert!(read_error(document("*shared").as_bytes()).contains("limit of 32 MiB"));
     assert!(read_bytes("f", document("{").as_bytes()).is_ok());
+
+    let aliases = "- *shared\n".repeat(500);
+    let early = format!("{LIST}    labels: &shared {{a: b}}\n{aliases}{padding}kind: List\n");
+    assert!(read_error(early.as_bytes()).contains("limit of 32 MiB"));
 }
 
 #[test]

@@ -58,12 +58,12 @@ impl Sink<NodeClaim> for NodeClaimSink {
     }
 
     fn apply(&mut self, claim: NodeClaim) {
+        self.terminations().set(&claim.name, claim.termination);
         self.set_launch(claim.name, claim.launch);
-        self.terminations().apply(claim.termination);
     }
 
     fn delete(&mut self, claim: NodeClaim) {
+        self.terminations().set(&claim.name, None);
         self.set_launch(claim.name, None);
-        self.terminations().delete(claim.termination);
     }
 }

@@ -72,6 +72,11 @@ impl TerminationSink {
             }
         });
     }
+
+    /// Sets what the object with this name announces. A NodeClaim withdraws the deadline of a reboot that has ended.
+    pub(super) fn set(&self, object: &str, termination: Option<Termination>) {
+        self.update(|name| name == object, Vec::from_iter(termination));
+    }
 }
 
 impl Sink<Option<Termination>> for TerminationSink {

@@ -214,7 +214,7 @@ fn guard_pods_of_openshift_return_with_their_nodes() {
         ..Drain::default()
     };
     let cordoned = forecast_of(on_three_nodes(&objects), &Query::Drain(drain));
-    assert_eq!(cordoned.result, ForecastResult::Blocked);
+    assert_eq!(reasons(&cordoned), [BudgetUsedByPendingPods]);
 }
 
 #[test]

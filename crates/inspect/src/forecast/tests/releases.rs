@@ -235,6 +235,8 @@ fn older_snapshot_causes_one_warning_even_if_it_is_rewritten() {
     for (text, lacks) in table {
         let again = rewritten(text);
         assert_eq!(again.contains("writtenBy"), lacks.is_none());
+        let other_version = again.replace(env!("CARGO_PKG_VERSION"), "0.6.99");
+        assert_eq!(rewritten(&other_version), other_version);
 
         for text in [text, &again] {
             let mut warnings = forecast_all(text).warnings;

@@ -276,9 +276,16 @@ fn only_an_evicted_primary_is_expected_to_need_three_minutes() {
         "about 3 min, at most 30 min"
     );
     assert_eq!(evicted.expected_seconds, Some(180));
+    assert_eq!(forecast("talos").findings[0].outage().limit, 300);
 
     let switched = forecast("belay");
     assert!(switched.expected_seconds.unwrap() < 60, "{switched:#?}");
+    assert!(
+        switched
+            .timeout_risk(3600)
+            .unwrap()
+            .starts_with("the maintenance")
+    );
     let risk = switched.timeout_risk(0).unwrap();
     assert!(
         risk.contains("node node-1") && risk.contains("pod shop/db-1"),

@@ -36,7 +36,7 @@ fn only_a_server_without_a_sign_of_state_gets_a_second_replica() {
         Case {
             workload: with_claim(plain.clone()),
             others: vec![service("web"), shared],
-            risk: None,
+            risk: Some("PersistentVolumeClaim"),
         },
         Case {
             workload: plain.clone(),
@@ -56,7 +56,7 @@ fn only_a_server_without_a_sign_of_state_gets_a_second_replica() {
         Case {
             workload: with_claim(plain),
             others: vec![service("web")],
-            risk: Some("data is not in the input"),
+            risk: Some("PersistentVolumeClaim"),
         },
     ];
     for Case {

@@ -108,13 +108,23 @@ fn few_nodes_are_simulated_after_the_deadline() {
 }
 
 #[test]
-fn budget_of_one_node_is_a_blocker_only_if_a_merge_would_save() {
+fn small_budget_is_a_blocker_only_if_a_merge_would_save() {
     struct Case {
         budget: &'static str,
         large_price: f64,
         is_blocker: bool,
     }
     for case in [
+        Case {
+            budget: "0",
+            large_price: 0.2,
+            is_blocker: true,
+        },
+        Case {
+            budget: "2",
+            large_price: 0.2,
+            is_blocker: true,
+        },
         Case {
             budget: "10%",
             large_price: 0.2,
@@ -140,6 +150,35 @@ fn budget_of_one_node_is_a_blocker_only_if_a_merge_would_save() {
             reasons,
             Vec::from_iter(case.is_blocker.then_some(Reason::DisruptionBudget)),
             "{savings:#?}"
+        );
+    }
+}
+
+#[test]
+fn move_to_spot_is_a_spot_node_that_replaces_another_kind() {
+    let step = |capacity_type: &str| Step {
+        nodes: vec!["n1".to_owned()],
+        new_nodes: vec![belay_plan_types::NewNodeReport {
+            name: "a (new 1)".to_owned(),
+            node_pool: "a".to_owned(),
+            instance_types: Vec::new(),
+            zones: Vec::new(),
+            capacity_types: vec![capacity_type.to_owned()],
+        }],
+        moves: Vec::new(),
+        savings_per_hour: HourlyPrice::new(0.1),
+    };
+    for (before, after, expected) in [
+        ("on-demand", "spot", true),
+        ("spot", "spot", false),
+        ("on-demand", "on-demand", false),
+    ] {
+        let labels = json!({"metadata": {"labels": {"karpenter.sh/capacity-type": before}}});
+        let cluster = pool(&json!({}), 1, "1").change("n1", &labels).cluster();
+        assert_eq!(
+            moves_to_spot(&cluster, &[step(after)]),
+            expected,
+            "{before} to {after}"
         );
     }
 }

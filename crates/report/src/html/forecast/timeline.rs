@@ -100,7 +100,7 @@ fn node_row(node: &NodeForecast, total: u64, listed: usize) -> NodeRow<'_> {
 
     let time = node
         .estimated_seconds
-        .map(|seconds| format!(", {}", duration(seconds)))
+        .map(|seconds| format!(", at most {}", duration(seconds)))
         .unwrap_or_default();
     let class = if has_problem(node) {
         "problem"

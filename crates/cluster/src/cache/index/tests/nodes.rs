@@ -341,6 +341,25 @@ fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
 }
 
 #[test]
+fn node_claim_can_withdraw_its_deadline() {
+    let index = Index::default();
+    let claim = |at: Option<Timestamp>| NodeClaim {
+        name: "c".into(),
+        launch: None,
+        termination: at.map(|at| crate::project::termination::Termination {
+            name: "c".into(),
+            node: "n".into(),
+            at,
+        }),
+    };
+    let mut sink = NodeClaimSink(index.clone());
+    sink.apply(claim(Some(later(600))));
+    assert!(!index.is_empty());
+    sink.apply(claim(None));
+    assert!(index.is_empty());
+}
+
+#[test]
 fn node_is_unavailable_until_the_scheduler_could_use_it() {
     let healthy = NodeView {
         name: "node-1".into(),
