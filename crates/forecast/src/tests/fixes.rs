@@ -44,8 +44,11 @@ fn shared_read_write_once_claim_rules_out_a_second_replica() {
     ] {
         for claim in [Some("data"), None] {
             let cluster = Cluster::new(3).web(&[1]);
-            let cluster =
-                cluster.with(|facts| facts.workloads[0].exclusive_claim = claim.map(str::to_owned));
+            let cluster = cluster.with(|facts| {
+                facts.workloads[0].exclusive_claim = claim.map(str::to_owned);
+                facts.pods[0].storage =
+                    claim.map_or(crate::Storage::None, |_| crate::Storage::Attached);
+            });
             let fix = downtime_fix(cluster, &query);
             assert_eq!(
                 fix.contains("PersistentVolumeClaim data is ReadWriteOnce"),

@@ -25,7 +25,7 @@ fn page_shows_the_verdict_the_fixes_and_every_pod() {
         "<em>Verified fix:</em> a second replica",
         "# Comment<br>kubectl scale deployment db<br>",
         "kubectl annotate<br>",
-        "<strong>n1</strong> <span>Drained, 30 s</span>",
+        "<strong>n1</strong> <span>Drained, at most 30 s</span>",
         "shop/db<td>Blocked<td>-<td>BudgetAllowsNone",
     ] {
         assert!(page.contains(expected), "{expected}\n{page}");
