@@ -241,7 +241,11 @@ impl Access {
                 json!({"auth-provider": oidc}),
                 Err("client-id is not set"),
             ),
-            ("user of the wrong type", json!(PLANTED), Err("at line")),
+            (
+                "user of the wrong type",
+                json!(PLANTED),
+                Err("users[0].user"),
+            ),
         ]
     }
 
