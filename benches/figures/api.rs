@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,26 +22,16 @@ use base64::prelude::BASE64_STANDARD;
 use belay_cluster::clock::Clock;
 use bytes::Bytes;
 use http::{HeaderValue, header};
-use jiff::Timestamp;
-use parking_lot::Mutex;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
 use webhook_certs::{CaSecret, plan};
 
 use crate::cluster::{Size, node_json, pod_json, set_json};
 use crate::memory::environment;
 use crate::process::{Process, TempDir, free_address};
-use crate::reviews::{Workload, recorded_creation, unbound_pod};
+use crate::reviews::{Workload, recorded_creation};
 
 /// The page size that kube requests.
 const PAGE: usize = 500;
-
-const PODS: &str = "/api/v1/pods";
-
-/// Pods per page that change between two lists: 1% of the pods change while the watch is down.
-const CHANGED_PER_PAGE: usize = 5;
 
 /// The environment variable that selects another `belay` binary to measure.
 const BINARY_VAR: &str = "BELAY_BIN";
@@ -52,17 +41,8 @@ pub(crate) fn binary() -> std::ffi::OsString {
     std::env::var_os(BINARY_VAR).unwrap_or(env!("CARGO_BIN_EXE_belay").into())
 }
 
-/// The API server's response to a watch whose resource version has expired.
-const GONE: &str = concat!(
-    r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","#,
-    r#""message":"too old resource version","reason":"Expired","code":410}}"#,
-    "\n"
-);
-
 pub(crate) struct FakeApiServer {
     pub(crate) folder: TempDir,
-    /// The CA that signs the webhook's certificate.
-    pub(crate) ca_certificate: CertificateDer<'static>,
     store: Arc<Store>,
     _runtime: tokio::runtime::Runtime,
 }
@@ -73,20 +53,11 @@ struct Store {
     request_count: AtomicUsize,
     /// Pages of a list, or a single object, by path.
     pages: BTreeMap<String, Vec<Bytes>>,
-    /// The pages that every second pod list returns.
-    changed_pod_pages: Vec<Bytes>,
-    /// The number of pod lists started.
-    pod_list_count: AtomicUsize,
-    /// Expires the pod watch.
-    expire: Notify,
-    /// Start times of the last pod list and of the watch after it. The watch starts once the list is processed.
-    relist_times: Mutex<(Option<Timestamp>, Option<Timestamp>)>,
 }
 
 /// A webhook that has become ready.
 pub(crate) struct Webhook {
     pub(crate) process: Process,
-    pub(crate) port: u16,
     admin: SocketAddr,
 }
 
@@ -105,11 +76,10 @@ impl FakeApiServer {
         self.store.request_count.load(Ordering::Relaxed)
     }
 
-    /// Serves the pages of each path. They must include the pods.
+    /// Serves the pages of each path.
     pub(crate) fn with_pages(
         pages: impl FnOnce(&CaSecret) -> BTreeMap<String, Vec<Bytes>>,
     ) -> anyhow::Result<Self> {
-        // One thread sends pages while the other serves live pod reads.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -118,14 +88,8 @@ impl FakeApiServer {
         let ca: CaSecret = plan(None, &[], now)
             .apply(None, "benchmark", now)?
             .context("no CA was generated")?;
-        let pages = pages(&ca);
-        let changed_pod_pages = pages[PODS]
-            .iter()
-            .map(|page| with_unready_pods(page))
-            .collect::<anyhow::Result<_>>()?;
         let store = Arc::new(Store {
-            pages,
-            changed_pod_pages,
+            pages: pages(&ca),
             ..Store::default()
         });
         let router = Router::new().fallback({
@@ -148,7 +112,6 @@ impl FakeApiServer {
         folder.write("config.yaml", config.to_string())?;
         Ok(Self {
             folder,
-            ca_certificate: CertificateDer::from_pem_slice(&ca.bundle_pem())?,
             store,
             _runtime: runtime,
         })
@@ -168,21 +131,7 @@ impl FakeApiServer {
             .stdout(Stdio::null());
         let mut process = Process::start(&mut command)?;
         process.wait_until("the webhook is ready", || is_ready(admin).then_some(()))?;
-        Ok(Webhook {
-            process,
-            port: listen.port(),
-            admin,
-        })
-    }
-
-    /// Forces the webhook to re-list all pods, and returns the time span of the list.
-    pub(crate) fn relist(&self, webhook: &mut Webhook) -> anyhow::Result<Range<Timestamp>> {
-        *self.store.relist_times.lock() = (None, None);
-        self.store.expire.notify_one();
-        webhook.process.wait_until("the pods are re-listed", || {
-            let (list, watch) = *self.store.relist_times.lock();
-            Some(list?..watch?)
-        })
+        Ok(Webhook { process, admin })
     }
 }
 
@@ -217,23 +166,8 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
     let (workload, recorded) = (Workload::new(), recorded_creation());
     let full_pod = |pod| with_full_spec(pod, &recorded["request"]["object"]);
     let pods = (0..size.pods).map(|index| full_pod(pod_json(size, index)));
-    let unbound = full_pod(unbound_pod(size));
-    let path_of = |group: &str, resource: &str, object: &Value| {
-        let [namespace, name] =
-            ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
-        (
-            format!("{group}/namespaces/{namespace}/{resource}/{name}"),
-            vec![Bytes::from(object.to_string())],
-        )
-    };
-    let hold = path_of("/apis/belay.dev/v1alpha1", "evictionholds", &workload.hold);
-    let objects = [
-        path_of("/api/v1", "pods", &unbound),
-        (format!("{}/status", hold.0), hold.1.clone()),
-        hold,
-    ];
     let lists = [
-        (PODS, list(pods.chain([workload.pod, unbound]))),
+        ("/api/v1/pods", list(pods.chain([workload.pod]))),
         ("/api/v1/nodes", list((0..size.nodes()).map(node_json))),
         (
             "/apis/apps/v1/replicasets",
@@ -261,7 +195,6 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
     lists
         .into_iter()
         .map(|(path, pages)| (path.to_owned(), pages))
-        .chain(objects)
         .collect()
 }
 
@@ -284,19 +217,6 @@ pub(crate) fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
     pages
 }
 
-/// Marks some pods of a page as not ready. Skips the last page, which has the pods that the requests refer to.
-fn with_unready_pods(page: &[u8]) -> anyhow::Result<Bytes> {
-    let page = std::str::from_utf8(page)?;
-    let count = if page.contains(r#""continue":"""#) {
-        0
-    } else {
-        CHANGED_PER_PAGE
-    };
-    Ok(page
-        .replacen(r#""status":"True""#, r#""status":"False""#, count)
-        .into())
-}
-
 /// Adds the fields that decisions do not read. They make up most of a pod's size on the wire.
 fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
     let node = pod["spec"]["nodeName"].take();
@@ -306,7 +226,7 @@ fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
     pod
 }
 
-fn respond(store: &Arc<Store>, request: &Request) -> Response {
+fn respond(store: &Store, request: &Request) -> Response {
     store.request_count.fetch_add(1, Ordering::Relaxed);
     let (path, query) = (
         request.uri().path(),
@@ -318,30 +238,15 @@ fn respond(store: &Arc<Store>, request: &Request) -> Response {
             .find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
     };
     if matches!(query_param("watch"), Some("true" | "1")) {
-        return watch(Arc::clone(store), path == PODS);
+        let no_events = futures::stream::pending::<Result<Bytes, Infallible>>();
+        return Body::from_stream(no_events).into_response();
     }
     let page: usize = query_param("continue")
         .and_then(|page| page.parse().ok())
         .unwrap_or_default();
-    if path == PODS && page == 0 {
-        *store.relist_times.lock() = (Some(Clock::wall()), None);
-        store.pod_list_count.fetch_add(1, Ordering::Relaxed);
-    }
     let body = match (path, store.pages.get(path)) {
         ("/apis", None) => {
             Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#)
-        }
-        (PODS, _)
-            if store
-                .pod_list_count
-                .load(Ordering::Relaxed)
-                .is_multiple_of(2) =>
-        {
-            store
-                .changed_pod_pages
-                .get(page)
-                .cloned()
-                .unwrap_or_default()
         }
         (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
         (_, None) => Bytes::from_static(
@@ -356,17 +261,4 @@ fn respond(store: &Arc<Store>, request: &Request) -> Response {
         body,
     )
         .into_response()
-}
-
-fn watch(store: Arc<Store>, is_pod_watch: bool) -> Response {
-    if !is_pod_watch {
-        return Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>())
-            .into_response();
-    }
-    store.relist_times.lock().1 = Some(Clock::wall());
-    let gone = async move {
-        store.expire.notified().await;
-        Ok::<_, Infallible>(GONE)
-    };
-    Body::from_stream(futures::stream::once(gone)).into_response()
 }

@@ -167,8 +167,3 @@ fn pod_views(
         (Some(view), Some(known))
     })
 }
-
-/// Projects a pod for the deletion cost cache.
-pub(crate) fn cached_pod(size: Size, index: usize) -> KnownPod {
-    project::cost::pod(&pod(size, index), &CostExclusions::default(), now())
-}

@@ -20,7 +20,7 @@ use crate::served::{self, BARE_PATH};
 use crate::table::{Table, Turns};
 
 /// The size of the cached cluster.
-pub(crate) const SIZE: Size = Size { pods: 50_000 };
+const SIZE: Size = Size { pods: 50_000 };
 
 /// The environment variable with the path of the `tests/go/peer-webhook` binary.
 const PEER: &str = "BELAY_PEER_WEBHOOK";
@@ -29,10 +29,7 @@ const PEER: &str = "BELAY_PEER_WEBHOOK";
 const TURNS: usize = 11;
 
 /// Enough rounds to resolve a few percent, or 25% if results can double from one round to the next.
-pub(crate) const MANY_TURNS: usize = 51;
-
-/// The fixed-rate comparison with the Go webhook has no target, so it needs fewer rounds.
-const PEER_TURNS: usize = 3;
+const MANY_TURNS: usize = 51;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     table.note("load generator", h2load::describe()?);
@@ -50,18 +47,18 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 }
 
 /// The servers under test and their requests.
-pub(crate) struct Load {
+struct Load {
     server: Process,
     mutate: Target,
     evict: Target,
-    pub(crate) bare: Target,
+    bare: Target,
     bare_eviction: Target,
     certificate: rcgen::Certificate,
     folder: TempDir,
 }
 
 impl Load {
-    pub(crate) fn start() -> anyhow::Result<Self> {
+    fn start() -> anyhow::Result<Self> {
         let folder = TempDir::new("load")?;
         let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
         folder.write(served::CERTIFICATE, signed.cert.pem())?;
@@ -157,13 +154,6 @@ impl Load {
         let (ours, theirs) = turns.medians();
         let row = format!("{label}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
         table.at_least(&row, turns.ratio(), 3.0, "times as many");
-        let turns = Turns::take(PEER_TURNS, || self.mutate.at_rate(), || peer.at_rate())?
-            .map(|times| times.percentile(99));
-        let (ours, theirs) = turns.medians();
-        let row = format!(
-            "patch a pod at {RATE} requests/s, p99: {ours:.2} ms; controller-runtime: {theirs:.2} ms"
-        );
-        table.note(&row, format!("{:.2} times as long", turns.ratio()));
         Ok(())
     }
 
@@ -184,14 +174,12 @@ impl Load {
             ),
         ] {
             let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
-            let (what, median_turns) = (
-                format!("{what} at {RATE} requests/s"),
-                turns.map(|times| times.percentile(50)),
+            let turns = turns.map(|times| times.percentile(99));
+            let (ours, bare) = turns.medians();
+            let row = format!(
+                "{what} at {RATE} requests/s, p99: {ours:.2} ms; bare handler: {bare:.2} ms"
             );
-            let (ours, bare) = median_turns.medians();
-            let row = format!("{what}, median: {ours:.2} ms; bare handler: {bare:.2} ms");
-            table.note(&row, format!("{:.2} times as long", median_turns.ratio()));
-            turns.slowest(table, &what, "bare handler", max_ratio);
+            table.at_most(&row, turns.ratio(), max_ratio, "times as long");
         }
         Ok(())
     }

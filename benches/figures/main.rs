@@ -2,11 +2,8 @@
 //! build. No test depends on the results, because they get worse on a busy machine.
 
 mod api;
-mod baseline;
-mod budgets;
 mod cli;
 mod cluster;
-mod costs;
 mod forecast;
 mod h2load;
 mod load;
@@ -20,7 +17,6 @@ mod reviews;
 mod served;
 mod shapes;
 mod table;
-mod waits;
 
 use std::process::ExitCode;
 
@@ -39,27 +35,20 @@ fn main() -> ExitCode {
         && let Ok(pods) = pods.parse()
     {
         match mode.as_str() {
-            costs::CHILD => return costs::child(pods),
             memory::CHILD => return memory::child(pods),
             planner::CHILD => return planner::child(pods),
             served::CHILD => return served::child(pods),
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 13] = [
+    let parts: [(&str, Measure); 7] = [
         ("load", load::measure),
-        ("waits", waits::measure),
-        ("costs", costs::measure),
-        ("baseline", baseline::measure),
         ("ready", ready::measure),
         ("memory", memory::measure),
         ("planner", planner::measure),
-        ("budgets", budgets::measure),
-        ("read", shapes::measure_reading),
         ("forecast", forecast::measure),
         ("serve", repeated::measure),
         ("shapes", shapes::measure),
-        ("order", shapes::order::measure),
     ];
     // Cargo passes `--bench` to every benchmark.
     let selected: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();

@@ -20,33 +20,20 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 /// Measures cache memory. The targets include startup memory, which is approximated by the child process's.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, limit) in TARGETS {
-        let Resident {
-            before,
-            after,
-            peak,
-        } = run(CHILD, pods)?;
+        let Resident { after, peak } = run(CHILD, pods)?;
         table.at_most(
             &format!("handover and deletion cost caches with {pods} pods"),
             after,
             limit,
             "MiB",
         );
-        let per_10k_pods = (after - before) / (pods as f64 / 10_000.0);
-        table.note(
-            &format!("memory per 10,000 pods with {pods} pods"),
-            format!("{per_10k_pods:.1} MiB"),
-        );
-        table.note(
-            &format!("peak memory while listing {pods} pods"),
-            format!("{peak:.2} MiB"),
-        );
+        table.note("… peak memory while listing", format!("{peak:.2} MiB"));
     }
     Ok(())
 }
 
 /// Resident memory in MiB.
 pub(crate) struct Resident {
-    pub(crate) before: f64,
     pub(crate) after: f64,
     pub(crate) peak: f64,
 }
@@ -64,8 +51,7 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
         .map_while(|figure| figure.parse().ok())
         .collect();
     match figures.as_slice() {
-        [before, after, peak] => Ok(Resident {
-            before: *before,
+        [after, peak] => Ok(Resident {
             after: *after,
             peak: *peak,
         }),
@@ -76,15 +62,10 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     }
 }
 
-/// Populates the caches, and prints the resident memory before, after and at its peak, in MiB.
+/// Populates the caches, and prints the resident memory afterward and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let before = own_resident("VmRSS:");
     let caches = populated_caches(Size { pods });
-    println!(
-        "{before} {} {}",
-        own_resident("VmRSS:"),
-        own_resident("VmHWM:")
-    );
+    println!("{} {}", own_resident("VmRSS:"), own_resident("VmHWM:"));
     drop(caches);
     ExitCode::SUCCESS
 }

@@ -34,7 +34,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, limit) in TARGETS {
-        let Resident { after, peak, .. } = memory::run(CHILD, pods)?;
+        let Resident { after, peak } = memory::run(CHILD, pods)?;
         table.at_most(
             &format!("all caches, including the planner's, with {pods} pods"),
             after,
@@ -59,9 +59,8 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Populates all caches and plans. Prints the resident memory before, with the caches and at its peak, in MiB.
+/// Populates all caches and plans. Prints the resident memory with the caches and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let before = own_resident("VmRSS:");
     let caches = (populated_caches(Size { pods }), cache(Size { pods }));
     let after = own_resident("VmRSS:");
     let has_planned = std::thread::scope(|scope| scope.spawn(|| finds_command(&caches.1)).join());
@@ -69,7 +68,7 @@ pub(crate) fn child(pods: usize) -> ExitCode {
         println!("no node can be removed, so the plan is not representative");
         return ExitCode::FAILURE;
     }
-    println!("{before} {after} {}", own_resident("VmHWM:"));
+    println!("{after} {}", own_resident("VmHWM:"));
     ExitCode::SUCCESS
 }
 

@@ -4,8 +4,6 @@ use belay_cluster::clock::Clock;
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 
-use crate::cluster::{Size, node_name, pod_json};
-
 /// The size of an AdmissionReview for a typical pod.
 pub(crate) const CREATION_BYTES: usize = 8192;
 
@@ -113,26 +111,4 @@ pub(crate) fn eviction() -> String {
     serde_json::from_str::<Value>(text)
         .unwrap_or_default()
         .to_string()
-}
-
-/// Returns an unscheduled pod of a ReplicaSet that is spread over zones, so it gets a deletion cost on any node.
-pub(crate) fn unbound_pod(size: Size) -> Value {
-    let mut pod = pod_json(size, 0);
-    pod["metadata"]["name"] = "service-0-6d4cf56db6-unbound".into();
-    pod["metadata"]["uid"] = "unbound".into();
-    pod["spec"] = json!({"priority": 0});
-    pod["status"] = json!({"phase": "Pending"});
-    pod
-}
-
-/// Returns the review for the binding of [`unbound_pod`].
-pub(crate) fn binding(size: Size) -> String {
-    let pod = unbound_pod(size);
-    let [name, namespace, uid] = ["name", "namespace", "uid"].map(|key| &pod["metadata"][key]);
-    let mut review = recorded_creation();
-    let request = &mut review["request"];
-    (request["name"], request["namespace"]) = (name.clone(), namespace.clone());
-    request["object"] = json!({"kind": "Binding", "apiVersion": "v1",
-        "metadata": {"name": name, "namespace": namespace, "uid": uid}, "target": {"kind": "Node", "name": node_name(1)}});
-    review.to_string()
 }

@@ -1,7 +1,7 @@
 //! The table of benchmark results and their targets, and the statistics for it.
 
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 struct Line {
     what: String,
@@ -77,23 +77,6 @@ impl fmt::Display for Table {
 pub(crate) struct Times(Vec<f64>);
 
 impl Times {
-    /// Times `measured` repeatedly. The durations exclude `prepare` and dropping the result of `measured`.
-    pub(crate) fn of<T, R>(
-        times: usize,
-        mut prepare: impl FnMut(usize) -> T,
-        mut measured: impl FnMut(T) -> R,
-    ) -> Self {
-        let one = |at| {
-            let prepared = prepare(at);
-            let started = Instant::now();
-            let left = measured(prepared);
-            let took = started.elapsed();
-            drop(left);
-            millis(took)
-        };
-        Self::from((0..times).map(one).collect::<Vec<f64>>())
-    }
-
     pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let last = self.0.len().saturating_sub(1);
         self.0
@@ -144,36 +127,6 @@ impl<T> Turns<T> {
     }
 }
 
-impl Turns<Times> {
-    /// Adds two rows that compare p99 latencies. The first has the median over the rounds, with a ratio of at most
-    /// `most`. The second pools all rounds and has no target, because one slow second can dominate it.
-    pub(crate) fn slowest(&self, table: &mut Table, what: &str, beside: &str, most: f64) {
-        let slow = self.map(|times| times.percentile(99));
-        let (one, other) = slow.medians();
-        table.at_most(
-            &format!("{what}, p99: {one:.2} ms; {beside}: {other:.2} ms"),
-            slow.ratio(),
-            most,
-            "times as long",
-        );
-        let together = |of: fn(&(Times, Times)) -> &Times| {
-            Times::from(
-                self.0
-                    .iter()
-                    .flat_map(|pair| &of(pair).0)
-                    .copied()
-                    .collect::<Vec<_>>(),
-            )
-            .percentile(99)
-        };
-        let (one, other) = (together(|pair| &pair.0), together(|pair| &pair.1));
-        table.note(
-            "… p99 over all rounds",
-            format!("{one:.2} and {other:.2} ms"),
-        );
-    }
-}
-
 impl Turns {
     pub(crate) fn medians(&self) -> (f64, f64) {
         (self.median(|(one, _)| one), self.median(|(_, other)| other))
@@ -186,12 +139,6 @@ impl Turns {
 
     fn median(&self, figure: fn((f64, f64)) -> f64) -> f64 {
         Times::from(self.0.iter().copied().map(figure).collect::<Vec<_>>()).percentile(50)
-    }
-}
-
-impl<T> From<Vec<(T, T)>> for Turns<T> {
-    fn from(pairs: Vec<(T, T)>) -> Self {
-        Self(pairs)
     }
 }
 

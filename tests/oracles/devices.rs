@@ -79,7 +79,8 @@ fn allocated_devices_match_kube_scheduler() {
     let mut feature_counts: BTreeMap<String, [usize; 2]> = BTreeMap::new();
     for number in 0..cases {
         let case = cases::case(&mut chance);
-        let (ours, (theirs, _)) = (Case::from_json(&case).place(), kubernetes.place(&case));
+        let ours = Case::from_json(&case).place();
+        let theirs = kubernetes.place(&case);
 
         let cluster = format!("{}{}{}", case["slices"], case["rules"], case["held"]);
         for (pod_index, (ours, theirs)) in ours.iter().zip(&theirs).enumerate() {
@@ -156,7 +157,7 @@ fn admin_access_consumes_no_counters_unlike_upstream() {
         (Outcome::Allocated, 2)
     );
     assert_eq!(
-        outcome(&Kubernetes::start().place(&case).0),
+        outcome(&Kubernetes::start().place(&case)),
         (Outcome::Refused, 0),
         "upstream has fixed this"
     );

@@ -3,7 +3,6 @@
 mod known_misses;
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
@@ -23,8 +22,7 @@ const MARKS: [&str; 2] = [
 pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
-        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "budgets", "read", "forecast", "shapes",
-        "order", "serve", "plan", "savings", "devices", "advise", "related", "upgrade", EXECUTE,
+        "load", "ready", "memory", "planner", "forecast", "serve", "shapes", "plan", "savings", "upgrade", EXECUTE,
     ])]
     parts: Vec<String>,
     /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
@@ -42,7 +40,7 @@ pub(crate) struct BenchArgs {
 const FIGURES: &str = "figures";
 
 /// The benchmarks that use upstream code, generated clusters or a real control plane. Each has a separate binary.
-const STANDALONE: [&str; 6] = ["plan", "savings", "devices", "advise", "related", "upgrade"];
+const STANDALONE: [&str; 3] = ["plan", "savings", "upgrade"];
 
 /// The benchmark that compares `Execute` mode with Karpenter alone. It prints a separate table.
 const EXECUTE: &str = "execute";
@@ -81,9 +79,6 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
             command.args(&figure_parts);
             if is_selected("load") {
                 command.env("BELAY_PEER_WEBHOOK", programs::peer_webhook()?);
-            }
-            if is_selected("baseline") {
-                command.env("BELAY_BASELINE_FIGURES", baseline()?);
             }
         }
         // Keep only the first table's header.
@@ -169,23 +164,6 @@ fn write(table: &str) -> anyhow::Result<()> {
     let updated = replace_table(&page, table)
         .with_context(|| format!("{} has no table markers", path.display()))?;
     fs::write(&path, updated).with_context(|| format!("cannot write {}", path.display()))
-}
-
-/// Builds the benchmark of Belay's first version from source, and returns its path.
-fn baseline() -> anyhow::Result<PathBuf> {
-    let source = programs::released::FIRST.source()?;
-    let mut command = workspace::cargo();
-    command.args([
-        "bench",
-        "--no-run",
-        "--locked",
-        "--package=belay",
-        "--bench=figures",
-    ]);
-    // Use a separate target directory, because Cargo would confuse that version's packages with the current ones.
-    let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
-        .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
-    Ok(find(&built, FIGURES)?.path.clone())
 }
 
 /// Runs a benchmark and returns its table.

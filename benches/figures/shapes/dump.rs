@@ -21,8 +21,6 @@ pub(super) enum Shape {
     Types,
     /// Small Deployments, each with zone spread and anti-affinity between its pods.
     Spread,
-    /// Very small Deployments in one namespace.
-    Budgets,
 }
 
 /// Writes `dump.json` and `prices.csv`.
@@ -32,7 +30,6 @@ pub(super) fn write(directory: &TempDir, shape: Shape, nodes: usize) -> anyhow::
     let replicas = match shape {
         Shape::Plain | Shape::Types => 33,
         Shape::Spread => 6,
-        Shape::Budgets => 3,
     };
     let workloads = (0..nodes * PODS_PER_NODE / replicas).flat_map(|index| {
         let hosts: Vec<usize> = (index * replicas..)
@@ -159,14 +156,7 @@ fn workload(shape: Shape, index: usize, hosts: &[usize], chance: &mut SeededRng)
         format!("service{index}"),
         format!("service{index}-{REVISION}"),
     );
-    let namespace = format!(
-        "team{}",
-        if shape == Shape::Budgets {
-            0
-        } else {
-            index % 10
-        }
-    );
+    let namespace = format!("team{}", index % 10);
     let (selector, labels) = (
         json!({"matchLabels": {"app": name}}),
         json!({"app": name, TEMPLATE_HASH_LABEL: REVISION}),

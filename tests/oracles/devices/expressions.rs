@@ -116,10 +116,8 @@ fn selector_results_match_kubernetes() {
         });
     }
     let slice = slice();
-    let (ours, (theirs, _)) = (
-        evaluate_with_belay(&expressions, &slice),
-        Kubernetes::start().evaluate(&expressions, &slice),
-    );
+    let ours = evaluate_with_belay(&expressions, &slice);
+    let theirs = Kubernetes::start().evaluate(&expressions, &slice);
     let results = expressions.iter().zip(ours.iter().zip(&theirs));
     let different: Vec<_> = results
         .filter(|(_, (ours, theirs))| ours != theirs)

@@ -82,33 +82,30 @@ impl Kubernetes {
         Self(Upstream::start(&programs::DEVICE_ALLOCATOR))
     }
 
-    /// Returns the placements, and the CPU time in seconds.
-    pub fn place(&mut self, case: &Value) -> (Vec<Placement>, f64) {
+    pub fn place(&mut self, case: &Value) -> Vec<Placement> {
         #[derive(Deserialize)]
         struct Answer {
             pods: Vec<Placement>,
-            seconds: f64,
         }
         let mut case = case.clone();
         if case["patience"].is_null() {
             case["patience"] = DEFAULT_STEP_LIMIT.into();
         }
         let answer: Answer = self.0.ask(&json!({"cluster": case}));
-        (answer.pods, answer.seconds)
+        answer.pods
     }
 
-    /// Returns one string per expression, and the evaluation time in seconds. The string is `invalid`, or has one letter per
-    /// device: `t` (true), `f` (false) or `e` (error).
-    pub fn evaluate(&mut self, expressions: &[String], slice: &Value) -> (Vec<String>, f64) {
+    /// Returns one string per expression. The string is `invalid`, or has one letter per device: `t` (true), `f` (false)
+    /// or `e` (error).
+    pub fn evaluate(&mut self, expressions: &[String], slice: &Value) -> Vec<String> {
         #[derive(Deserialize)]
         struct Answer {
             verdicts: Vec<String>,
-            seconds: f64,
         }
         let answer: Answer = self
             .0
             .ask(&json!({"selectors": {"expressions": expressions, "slice": slice}}));
-        (answer.verdicts, answer.seconds)
+        answer.verdicts
     }
 }
 

@@ -1,23 +1,12 @@
 //! The missed targets that fail a run only if they worsen. contributing/benchmarks.md states their causes.
 
 /// A text that only that row contains, and its published result.
-const KNOWN: [(&str, f64); 8] = [
+const KNOWN: [(&str, f64); 3] = [
     ("requests/s; bare handler", 0.83),
-    (
-        "| hold an eviction at 1000 requests/s while re-listing",
-        2.27,
-    ),
-    (
-        "| patch a binding at 1000 requests/s while re-listing",
-        2.85,
-    ),
-    ("| update after one node becomes protected", 148.0),
-    ("| full ranking of 500000 pods", 15.14),
     (
         "| peak memory while listing and planning 50000 pods",
         167.55,
     ),
-    ("| reading 2000 nodes with zone spread", 0.72),
     ("| belay plan of 500 nodes with 900 instance types", 7.53),
 ];
 

@@ -25,11 +25,11 @@ fn missed_and_unmeasured_targets_fail_the_run() {
         ("| cache misses | 3 missed |  |  |", false),
         ("| memory | 70.00 MiB | at most 64 MiB | missed |", true),
         (
-            "| full ranking of 500000 pods: 389.4 ms | 15.20 times | at most 12.1 times | missed |",
+            "| peak memory while listing and planning 50000 pods | 150.00 MiB | at most 128 MiB | missed |",
             false,
         ),
         (
-            "| full ranking of 500000 pods: 500.0 ms | 18.00 times | at most 12.1 times | missed |",
+            "| peak memory while listing and planning 50000 pods | 250.00 MiB | at most 128 MiB | missed |",
             true,
         ),
         (

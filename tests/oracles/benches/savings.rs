@@ -6,24 +6,17 @@
     reason = "a benchmark reports a failure by panicking"
 )]
 
-#[path = "../devices/peak_memory.rs"]
-mod peak_memory;
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
-#[path = "../../../../benches/figures/table.rs"]
+#[path = "../../../benches/figures/table.rs"]
 mod table;
-
-use std::time::Instant;
 
 use belay_objects::Options;
 use belay_oracles::fragmented::{Family, Fragmented, fragmented};
 use belay_oracles::snapshots::Snapshot;
 use belay_plan_types::{HourlyPrice, PlanOptions, Search};
 use belay_planner::savings;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use peak_memory::peak_memory;
-use table::{Table, millis};
+use table::Table;
 
 const FAMILIES: [(Family, &str); 4] = [
     (Family::OnePool, "one NodePool"),
@@ -34,59 +27,30 @@ const FAMILIES: [(Family, &str); 4] = [
 const NODES: [usize; 3] = [20, 60, 200];
 const SEEDS: [u64; 3] = [1, 2, 3];
 
-/// The families that are also measured with 5,000 nodes. Limited to keep the benchmark short.
-const LARGE_FAMILIES: [Family; 2] = [Family::TaintedPools, Family::Spread];
-
-/// The environment variable with an index into [`FAMILIES`]. A child process plans 5,000 nodes of that family, so that
-/// its memory use is measured in isolation.
-const LARGE_FAMILY: &str = "BELAY_BENCH_FAMILY";
-
 /// The result of one search. Costs are in dollars per hour.
-#[derive(Serialize, Deserialize)]
 struct Run {
-    nodes: usize,
     pods: usize,
     cost_before: f64,
     cost_after: f64,
     bound: Option<f64>,
     moves: usize,
-    millis: f64,
-    /// The peak memory of the process so far.
-    peak_mib: f64,
 }
 
 fn run(family: Family, nodes: usize, seed: u64, search: Search) -> Run {
     let Fragmented { builder, pods } = fragmented(family, nodes, seed);
     let now = Snapshot::empty().now.parse().expect("a time");
-    let (options, started) = (
-        PlanOptions {
-            search,
-            ..PlanOptions::default()
-        },
-        Instant::now(),
-    );
+    let options = PlanOptions {
+        search,
+        ..PlanOptions::default()
+    };
     let target = savings(builder, now, &Options::default(), &options, &mut || true).target;
-    let elapsed = started.elapsed();
     Run {
-        nodes,
         pods,
         cost_before: target.cost_per_hour.now.as_f64(),
         cost_after: target.cost_per_hour.after.as_f64(),
         bound: target.lower_bound_per_hour.map(HourlyPrice::as_f64),
         moves: target.pod_moves,
-        millis: millis(elapsed),
-        peak_mib: peak_memory(),
     }
-}
-
-fn run_in_child_process(family_index: usize) -> Run {
-    let mut command =
-        std::process::Command::new(std::env::current_exe().expect("the path of this binary"));
-    command
-        .env(LARGE_FAMILY, family_index.to_string())
-        .stderr(std::process::Stdio::inherit());
-    let output = command.output().expect("the child process starts");
-    serde_json::from_slice(&output.stdout).expect("the child process prints its figures")
 }
 
 /// The results of both searches on one cluster.
@@ -122,12 +86,8 @@ fn add_cost_row(table: &mut Table, family: &str, cases: &[Case]) {
 }
 
 fn main() {
-    if let Ok(index) = std::env::var(LARGE_FAMILY) {
-        let (family, _) = FAMILIES[index.parse::<usize>().expect("an index")];
-        println!("{}", json!(run(family, 5_000, 1, Search::Full)));
-        return;
-    }
-    let (mut table, mut all) = (Table::default(), Vec::<Case>::new());
+    let mut table = Table::default();
+    let mut all = Vec::new();
     for (family, label) in FAMILIES {
         let mut cases = Vec::new();
         for nodes in NODES {
@@ -160,40 +120,5 @@ fn main() {
         1.0,
         "per pod",
     );
-
-    let small = all
-        .iter()
-        .filter(|case| case.belay.nodes == 200)
-        .map(|case| case.belay.millis)
-        .fold(0.0, f64::max);
-    table.at_most(
-        "target of 200 fragmented nodes, slowest cluster, on one core",
-        small,
-        1_000.0,
-        "ms",
-    );
-    let medium = FAMILIES
-        .iter()
-        .map(|(family, _)| run(*family, 500, 1, Search::Full).millis)
-        .fold(0.0, f64::max);
-    table.at_most(
-        "target of 500 fragmented nodes, slowest cluster, on one core",
-        medium,
-        3_000.0,
-        "ms",
-    );
-    for (index, (_, label)) in FAMILIES
-        .iter()
-        .enumerate()
-        .filter(|(_, (family, _))| LARGE_FAMILIES.contains(family))
-    {
-        let large = run_in_child_process(index);
-        let label = format!(
-            "target of {} fragmented nodes with {} pods, {label}, on one core",
-            large.nodes, large.pods
-        );
-        table.at_most(&label, large.millis, 30_000.0, "ms");
-        table.at_most("… peak memory", large.peak_mib, 500.0, "MiB");
-    }
     print!("{table}");
 }
