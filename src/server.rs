@@ -3,6 +3,7 @@
 mod admin;
 pub(crate) mod controller;
 pub(crate) mod forecast;
+mod listener;
 mod process;
 pub(crate) mod webhook;
 

@@ -2,9 +2,9 @@ apiVersion: v2
 name: belay
 description: Makes node drains safe by delaying a pod's eviction until its replacement is available or its job has finished.
 type: application
-version: 0.6.0
+version: 0.7.0
 # The image tag that this chart was tested with.
-appVersion: 0.6.0
+appVersion: 0.7.0
 # The oldest Kubernetes version that the API objects and admission behavior were tested on.
 kubeVersion: ">=1.33.0-0"
 keywords:
@@ -24,7 +24,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Basic Install
   artifacthub.io/images: |
     - name: belay
-      image: belay-dev/belay:0.6.0
+      image: belay-dev/belay:0.7.0
   artifacthub.io/crds: |
     - kind: HandoverPolicy
       version: v1alpha1
@@ -53,15 +53,13 @@ annotations:
           name: web
         handover: Auto
   artifacthub.io/changes: |
-    - kind: fixed
-      description: Karpenter launches no extra node for a Restart or Scale handover.
     - kind: changed
-      description: A launching node prolongs a hold only if the replacement could run on it.
+      description: The webhook keeps a workload's last pod while its replacement crashes or starts slowly.
     - kind: changed
-      description: BelayDrainWouldBlock ignores uncertain findings.
+      description: A node's deadline starts its handovers without an eviction request.
+    - kind: changed
+      description: The servers listen on IPv4 and IPv6 by default.
     - kind: added
-      description: The forecast recognizes KubeVirt's virtual machines, which its ClusterRole can now list.
+      description: The alert BelayReplacementFailing and the metric belay_last_pods_waiting.
     - kind: fixed
-      description: A default resource request is lowered to your limit.
-    - kind: fixed
-      description: The preset longhorn ignores a detached Volume whose pods have finished.
+      description: Holds respect the deadline of Karpenter's reboots.

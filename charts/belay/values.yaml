@@ -37,8 +37,8 @@ extraObjects: []
 logLevel: info
 # Log format: `json` or `text`.
 logFormat: json
-# Address that the servers listen on. Use `[::]` in an IPv6-only cluster.
-bindAddress: 0.0.0.0
+# Address that the servers listen on. `[::]` includes IPv4, and also works on nodes without IPv6.
+bindAddress: "[::]"
 # Port of the plain HTTP server for `/livez`, `/readyz` and `/metrics`.
 adminPort: 8080
 # Maximum API writes per second for each replica, shared by all capabilities.
@@ -397,8 +397,7 @@ webhook:
     # Common names that the client certificate can have. Required with `caBundle`.
     commonNames: []
   service:
-    # `ipFamilyPolicy` of the webhook's Services, such as `PreferDualStack` with `bindAddress: "[::]"`. If empty, the
-    # cluster's default applies.
+    # `ipFamilyPolicy` of the webhook's Services, such as `PreferDualStack`. If empty, the cluster's default applies.
     ipFamilyPolicy: ""
     # `ipFamilies` of the webhook's Services, such as `[IPv6, IPv4]`. The first family cannot be changed later.
     ipFamilies: []

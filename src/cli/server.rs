@@ -13,7 +13,7 @@ use crate::server::controller::ControllerOptions;
 use crate::server::{self, Options};
 
 pub(super) const WEBHOOK_HELP: &str = "Examples:
-  belay webhook --config config.yaml --listen 0.0.0.0:8443
+  belay webhook --config config.yaml --listen 127.0.0.1:8443
 
 Exit codes:
   0  The server shut down after SIGTERM or SIGINT.
@@ -30,8 +30,8 @@ Exit codes:
 
 #[derive(Debug, Args)]
 pub(super) struct WebhookArgs {
-    /// Address that serves admission requests from the API server, over HTTPS.
-    #[arg(long, env = "BELAY_LISTEN", default_value = "0.0.0.0:8443")]
+    /// Address that serves admission requests from the API server, over HTTPS. `[::]` includes IPv4.
+    #[arg(long, env = "BELAY_LISTEN", default_value = "[::]:8443")]
     listen: SocketAddr,
     /// PEM file with the CAs of the API server's client certificate. If set, all other clients are rejected.
     #[arg(long, value_name = "FILE", requires = "client_name")]
@@ -52,7 +52,7 @@ struct ServerArgs {
     #[arg(long, env = "BELAY_CERTS", default_value = "/etc/belay-certs")]
     certs: PathBuf,
     /// Address that serves /livez, /readyz and /metrics, over plain HTTP.
-    #[arg(long, env = "BELAY_ADMIN_LISTEN", default_value = "0.0.0.0:8080")]
+    #[arg(long, env = "BELAY_ADMIN_LISTEN", default_value = "[::]:8080")]
     admin_listen: SocketAddr,
     /// Namespace that Belay is installed in.
     #[arg(long, env = "POD_NAMESPACE", default_value = "belay-system")]

@@ -100,7 +100,7 @@ pub(crate) async fn run(
 }
 
 async fn bind(address: SocketAddr, purpose: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| {
+    super::listener::bind(address).await.with_context(|| {
         format!("cannot listen on {address} for {purpose} (pass another address to --serve)")
     })
 }

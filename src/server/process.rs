@@ -254,7 +254,7 @@ fn start_cost_watches(
 
 pub(super) async fn bind_admin_listener(options: &Options) -> anyhow::Result<TcpListener> {
     let address = options.admin_listen;
-    TcpListener::bind(address)
+    super::listener::bind(address)
         .await
         .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {address}"))
 }

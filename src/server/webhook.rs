@@ -8,7 +8,6 @@ use anyhow::Context;
 use belay_decide::cost::cluster::Cluster;
 use futures::FutureExt as _;
 use kube::Client;
-use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 use webhook_certs::{CertResolver, ClientAuth, Jitter, LeafRequest};
@@ -101,7 +100,7 @@ async fn serve(
     let live = LiveReader::new(live_client.clone(), process.resources.clone())
         .with_fallback(fallback_client);
 
-    let listener = TcpListener::bind(listen)
+    let listener = super::listener::bind(listen)
         .await
         .with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
     let admin_listener = bind_admin_listener(options).await?;

@@ -276,7 +276,7 @@ fn everything_but_monitoring() -> Value {
         "imagePullSecrets": [{ "name": "pull" }],
         "logLevel": "info,belay::webhook=debug",
         "logFormat": "text",
-        "bindAddress": "[::]",
+        "bindAddress": "0.0.0.0",
         "adminPort": 9090,
         "writesPerSecond": 50,
         "crds": { "keep": false, "annotations": { "example.com/owner": "platform" } },

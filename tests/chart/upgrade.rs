@@ -92,6 +92,8 @@ fn template(deployment: &Value) -> Value {
 fn upgrade_keeps_objects_and_pod_templates() {
     // The version appears in the labels and in the image tag.
     let earlier = manifest().replace("0.1.0", env!("CARGO_PKG_VERSION"));
+    // With the earlier default, no probe succeeds in an IPv6-only cluster.
+    let earlier = earlier.replace("0.0.0.0:", "[::]:");
     let (before, after) = (Objects::new(chart::parse(&earlier)), render_current());
     let kept = after.names();
     let removed: Vec<String> = before

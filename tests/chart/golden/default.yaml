@@ -10,9 +10,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -75,9 +75,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -91,9 +91,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 data:
   config.yaml: |
     evictionHold:
@@ -147,9 +147,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 rules:
   # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
@@ -262,9 +262,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -282,9 +282,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -303,9 +303,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 rules:
   # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
@@ -380,9 +380,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -402,9 +402,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -425,9 +425,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 rules:
   # Creates and renews the CA.
   - apiGroups: [""]
@@ -462,9 +462,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 rules:
   # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
@@ -483,9 +483,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -506,9 +506,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -529,9 +529,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   type: ClusterIP
   selector:
@@ -556,9 +556,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   type: ClusterIP
   selector:
@@ -584,9 +584,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   type: ClusterIP
   selector:
@@ -612,9 +612,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -640,8 +640,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.6.0
-        helm.sh/chart: belay-0.6.0
+        app.kubernetes.io/version: 0.7.0
+        helm.sh/chart: belay-0.7.0
     spec:
       serviceAccountName: belay-controller
       automountServiceAccountToken: true
@@ -679,7 +679,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "images.example.com/belay-dev/belay:0.6.0"
+          image: "images.example.com/belay-dev/belay:0.7.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -706,7 +706,7 @@ spec:
             - name: BELAY_STANDBY_PODS
               value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_ADMIN_LISTEN
-              value: "0.0.0.0:8080"
+              value: "[::]:8080"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT
@@ -770,9 +770,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -798,9 +798,9 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.6.0
+        app.kubernetes.io/version: 0.7.0
         belay.dev/supports-detach: "true"
-        helm.sh/chart: belay-0.6.0
+        helm.sh/chart: belay-0.7.0
     spec:
       serviceAccountName: belay-webhook
       automountServiceAccountToken: true
@@ -838,7 +838,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "images.example.com/belay-dev/belay:0.6.0"
+          image: "images.example.com/belay-dev/belay:0.7.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -858,9 +858,9 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: BELAY_LISTEN
-              value: "0.0.0.0:8443"
+              value: "[::]:8443"
             - name: BELAY_ADMIN_LISTEN
-              value: "0.0.0.0:8080"
+              value: "[::]:8080"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT
@@ -926,9 +926,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 webhooks:
   # The caBundle is not rendered; see the ValidatingWebhookConfiguration.
   - name: pod.handover.belay.dev
@@ -978,9 +978,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 webhooks:
   # The caBundle is not rendered. The controller or cert-manager's cainjector owns the field, and a rendered value, even
   # an empty one, would conflict with it.
@@ -1148,9 +1148,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1433,9 +1433,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1537,9 +1537,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   policyName: belay-limits
   validationActions: [Deny]
@@ -1553,9 +1553,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
 spec:
   policyName: belay-warnings
   validationActions: [Warn]
@@ -1571,9 +1571,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-10"
@@ -1591,9 +1591,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-10"
@@ -1610,9 +1610,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1671,9 +1671,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1698,9 +1698,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1724,9 +1724,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1751,9 +1751,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1781,9 +1781,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1806,9 +1806,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1833,9 +1833,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1853,7 +1853,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-47af7515
+  name: belay-probe-5047be13
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1861,8 +1861,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: belay
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: belay-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1881,7 +1881,7 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "images.example.com/belay-dev/belay:0.6.0"
+      image: "images.example.com/belay-dev/belay:0.7.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
@@ -1915,16 +1915,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-ef467106
+  name: belay-cleanup-f26e6944
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
@@ -1944,8 +1944,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.6.0
-        helm.sh/chart: belay-0.6.0
+        app.kubernetes.io/version: 0.7.0
+        helm.sh/chart: belay-0.7.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-cleanup
@@ -1960,7 +1960,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "images.example.com/belay-dev/belay:0.6.0"
+          image: "images.example.com/belay-dev/belay:0.7.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1998,16 +1998,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-727d5448
+  name: belay-leftovers-8d04563f
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.6.0
+    helm.sh/chart: belay-0.7.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
@@ -2027,8 +2027,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.6.0
-        helm.sh/chart: belay-0.6.0
+        app.kubernetes.io/version: 0.7.0
+        helm.sh/chart: belay-0.7.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-leftovers
@@ -2043,7 +2043,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "images.example.com/belay-dev/belay:0.6.0"
+          image: "images.example.com/belay-dev/belay:0.7.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup

@@ -1,7 +1,7 @@
 //! Builds the arguments and environment of a pod's process, translated for the local machine.
 //!
 //! Unlike a container, a local process has no file system or address of its own. Mount paths are therefore replaced by
-//! the volumes' directories, and `0.0.0.0` by the pod's loopback address. Nothing else is changed.
+//! the volumes' directories, and a wildcard address by the pod's loopback address. Nothing else is changed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,8 +15,7 @@ use kube::ResourceExt as _;
 
 use super::container::ContainerRunner;
 
-/// The wildcard listen address.
-const WILDCARD_ADDRESS: &str = "0.0.0.0";
+const WILDCARD_ADDRESSES: [&str; 2] = ["0.0.0.0", "[::]"];
 
 /// The local directory for each of a container's mount paths.
 #[derive(Debug, Default)]
@@ -104,16 +103,28 @@ fn reference<'a, 'v>(
     Some((variables.get(name)?, remainder))
 }
 
-/// Replaces `0.0.0.0:port` with the address that `listen` returns for the port.
+/// Replaces `0.0.0.0:port` and `[::]:port` with the address that `listen` returns for the port.
 pub(super) fn replace_listeners(
     text: &str,
     listen: impl Fn(u16) -> anyhow::Result<SocketAddr>,
 ) -> anyhow::Result<String> {
+    let mut text = text.to_owned();
+    for wildcard in WILDCARD_ADDRESSES {
+        text = replace_wildcard(&text, wildcard, &listen)?;
+    }
+    Ok(text)
+}
+
+fn replace_wildcard(
+    text: &str,
+    wildcard: &str,
+    listen: impl Fn(u16) -> anyhow::Result<SocketAddr>,
+) -> anyhow::Result<String> {
     let mut replaced = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(index) = rest.find(WILDCARD_ADDRESS) {
+    while let Some(index) = rest.find(wildcard) {
         replaced.push_str(&rest[..index]);
-        let after = &rest[index + WILDCARD_ADDRESS.len()..];
+        let after = &rest[index + wildcard.len()..];
         let digits = after
             .strip_prefix(':')
             .map(|port| {
@@ -126,7 +137,7 @@ pub(super) fn replace_listeners(
             replaced.push_str(&listen(port)?.to_string());
             rest = &after[1 + digits.len()..];
         } else {
-            replaced.push_str(WILDCARD_ADDRESS);
+            replaced.push_str(wildcard);
             rest = after;
         }
     }

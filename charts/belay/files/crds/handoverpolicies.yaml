@@ -181,7 +181,7 @@ spec:
                     type: string
                   kind:
                     default: Deployment
-                    description: "Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Scale."
+                    description: "Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Auto or Scale."
                     enum:
                     - Deployment
                     - Rollout
