@@ -55,6 +55,7 @@ struct Cli {
 const HELP: &str = "Examples:
   belay forecast --all
   belay drain node-1
+  belay --context production drain node-1 --dry-run
   belay explain pod runner-abc12 -n ci
   belay plan
   belay probe
@@ -193,7 +194,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 
     let cli = invoked_as
-        .parse(&args)
+        .parse(args)
         .and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
         Ok(cli) => report_result(invoked_as, cli.run(invoked_as)),
@@ -274,6 +275,12 @@ fn block_on<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resu
 
 fn success((): ()) -> ExitCode {
     ExitCode::SUCCESS
+}
+
+/// Parses a command line, for the documentation tests.
+#[cfg(test)]
+pub(crate) fn parse(args: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
+    InvokedAs::Program.parse(args)
 }
 
 /// Returns the command line definition, for the documentation tests.

@@ -67,7 +67,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         exec: args.exec,
         until: args.until,
         skip_blocked: args.skip_blocked,
-        restart: args.restart,
+        start_over: args.start_over,
     };
 
     let proposal = loop {

@@ -1,5 +1,6 @@
 //! Detects whether the binary runs as `belay` or as a kubectl plugin.
 
+mod leading_flags;
 mod tips;
 
 use std::ffi::{OsStr, OsString};
@@ -56,10 +57,11 @@ impl InvokedAs {
     }
 
     /// Parses the arguments. `args[0]` is the binary's name.
-    pub(super) fn parse(self, args: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    pub(super) fn parse(self, args: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+        let args = leading_flags::move_after_subcommand(args);
         let subcommand = args.get(1).and_then(|arg| arg.to_str()).unwrap_or_default();
         self.command()
-            .try_get_matches_from(args)
+            .try_get_matches_from(&args)
             .map_err(|error| tips::with_tip(error, subcommand))
     }
 

@@ -25,7 +25,7 @@ pub struct Options {
     pub exec: Option<String>,
     pub until: Option<String>,
     pub skip_blocked: bool,
-    pub restart: bool,
+    pub start_over: bool,
 }
 
 impl Options {

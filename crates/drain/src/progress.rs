@@ -216,7 +216,7 @@ fn is_finished(node: &ObjectMeta, records: &BTreeMap<String, Record>, latest: &R
     replaced_after.is_some_and(|time| created > Some(time))
 }
 
-/// Returns the largest control plane that an unfinished run has recorded. Another selection or `--restart` must not make
+/// Returns the largest control plane that an unfinished run has recorded. Another selection or `--start-over` must not make
 /// Belay forget a deleted member.
 pub(crate) fn recorded_control_plane(nodes: &[ObjectMeta], now: Timestamp) -> BTreeSet<String> {
     nodes

@@ -120,7 +120,7 @@ impl Proposal {
         let claims = claim::read_all(&nodes);
 
         // Only a run with `--exec` records its progress.
-        let resumable_exec = if options.restart {
+        let resumable_exec = if options.start_over {
             None
         } else {
             options.exec.as_deref()

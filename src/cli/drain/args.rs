@@ -60,12 +60,11 @@ pub(in crate::cli) struct DrainArgs {
     /// a workload.
     #[arg(long, value_name = "NODES", default_value = "1", value_parser = parse_positive_count)]
     parallel: IntOrPercent,
-    /// Start over: discard the saved progress of an unfinished run, so that its finished nodes are drained again.
+    /// Discard the saved progress of an unfinished run, so that its finished nodes are drained again.
     ///
-    /// Applies to the run with the same nodes and --exec. To reboot nodes, use --exec. To accept outages, use --accept
-    /// restarts.
-    #[arg(long)]
-    pub(super) restart: bool,
+    /// Applies to the run with the same nodes and --exec.
+    #[arg(long, alias = "restart")]
+    pub(super) start_over: bool,
     /// Separate time limit for the wait before a node, its drain, its command and its return. 0 waits indefinitely.
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = timeout)]
     timeout: Duration,

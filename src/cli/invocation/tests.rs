@@ -125,7 +125,7 @@ fn kubectl_habits_get_the_intended_flag() {
     ];
     for (line, expected) in table {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
+        let error = InvokedAs::Program.parse(args).unwrap_err().to_string();
         assert!(
             error.contains(expected)
                 && !error.contains("-- -")
@@ -133,4 +133,54 @@ fn kubectl_habits_get_the_intended_flag() {
             "{error}"
         );
     }
+}
+
+fn parse(line: &str) -> Result<ArgMatches, clap::Error> {
+    let args = line.split(' ').map(OsString::from).collect();
+    InvokedAs::Program.parse(args)
+}
+
+#[test]
+fn connection_flags_mean_the_same_before_the_subcommand() {
+    for (flags, subcommand, rest) in [
+        ("--context prod", "drain", "node-1"),
+        ("--context=prod --kubeconfig a=b", "forecast", "--all"),
+        ("--context drain", "forecast", "node-1"),
+        ("--as me --as-group a --as-group b", "plan", "-o json"),
+        ("--request-timeout 5s -n shop", "explain", "pod web"),
+        ("-nshop", "explain", "pod web"),
+        ("--namespace=shop", "fit", "-o json"),
+    ] {
+        let before = parse(&format!("belay {flags} {subcommand} {rest}")).unwrap();
+        let after = parse(&format!("belay {subcommand} {flags} {rest}")).unwrap();
+        assert_eq!(before, after, "{flags}");
+    }
+}
+
+#[test]
+fn errors_after_leading_flags_name_the_cause() {
+    for (line, expected) in [
+        ("belay --context prod", "Commands:"),
+        ("belay --context", "Commands:"),
+        ("belay --context prod --help", "Commands:"),
+        ("belay --context prod forcast", "'forecast'"),
+        ("belay --context a drain n --context b", "multiple times"),
+        ("belay --context prod crds", "argument '--context'"),
+        ("belay --context prod forecast -A", "use '--all'"),
+        ("belay --yes drain node-1", "argument '--yes'"),
+    ] {
+        let error = parse(line).unwrap_err().to_string();
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
+fn restart_is_a_hidden_alias_of_start_over() {
+    let old = parse("belay drain node-1 --restart").unwrap();
+    let (_, drain) = old.subcommand().unwrap();
+    assert!(drain.get_flag("start_over"));
+
+    let long = help(InvokedAs::Program, 100, &["drain", "--help"]);
+    assert!(long.contains("--start-over"), "{long}");
+    assert!(!long.contains("--restart"), "{long}");
 }

@@ -79,9 +79,8 @@ fn every_documented_command_line_parses() {
         let text = std::fs::read_to_string(&page).expect("the page is readable");
         for line in shell_lines(&text) {
             for arguments in belay_arguments(&line) {
-                if let Err(error) =
-                    cli::command().try_get_matches_from(std::iter::once("belay").chain(arguments))
-                {
+                let arguments = std::iter::once("belay").chain(arguments);
+                if let Err(error) = cli::parse(arguments.map(Into::into).collect()) {
                     // clap also returns the output of --help and --version as an error.
                     assert!(!error.use_stderr(), "{}: {line}\n{error}", page.display());
                 }

@@ -26,7 +26,7 @@ pub(super) struct Flags {
     pub(super) until: bool,
     pub(super) skip_blocked: bool,
     pub(super) skip_pre_pull: bool,
-    pub(super) restart: bool,
+    pub(super) start_over: bool,
     /// `--pod-selector` excludes the pod with this name.
     pub(super) excluded_pod: Option<Name>,
     pub(super) skip_wait_seconds: Option<u32>,
@@ -46,7 +46,7 @@ impl Default for Flags {
             until: false,
             skip_blocked: false,
             skip_pre_pull: false,
-            restart: false,
+            start_over: false,
             excluded_pod: None,
             skip_wait_seconds: None,
         }
@@ -144,7 +144,7 @@ impl Flags {
             exec: self.exec.is_some().then(|| "./maintain.sh".to_owned()),
             until: self.until.then(|| "./healthy.sh".to_owned()),
             skip_blocked: self.skip_blocked,
-            restart: self.restart,
+            start_over: self.start_over,
         }
     }
 }

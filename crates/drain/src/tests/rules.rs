@@ -164,7 +164,7 @@ impl Referee {
         skipped: &BTreeMap<String, String>,
         model: &Model,
     ) {
-        if flags.restart || self.selected.is_empty() || self.has_lost_records(model) {
+        if flags.start_over || self.selected.is_empty() || self.has_lost_records(model) {
             let names = model.nodes.iter().map(|node| node.name.clone());
             self.selected = names
                 .filter(|name| flags.nodes.is_empty() || flags.nodes.contains(&name.as_str()))

@@ -157,7 +157,7 @@ fn same_command_continues() {
             flags: Flags::all().exec(SLEEP),
             incidents: vec![Fault::FailCommand("n2").at_setup()],
             reruns: vec![Flags {
-                restart: true,
+                start_over: true,
                 ..Flags::all().exec(SLEEP)
             }],
             exit_codes: &[5, 0],
