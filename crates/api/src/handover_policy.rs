@@ -117,7 +117,7 @@ pub struct TargetRef {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub api_version: Option<String>,
-    /// Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Scale.
+    /// Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Auto or Scale.
     #[serde(default)]
     pub kind: TargetKind,
     /// Name of the workload to protect.

@@ -12,7 +12,8 @@ use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity,
 /// A major and a minor version.
 type Version = (u32, u32);
 
-/// The reasons that were added to `belay forecast` since it has baselines, each with its first version.
+/// The reasons that were added to `belay forecast` since it has baselines, each with its first version. An older
+/// baseline accepts them unseen, so the list omits reasons that report an outage or a data loss.
 const ADDED_REASONS: [(FindingReason, Version); 1] =
     [(FindingReason::MinReadySecondsIgnored, (0, 4))];
 

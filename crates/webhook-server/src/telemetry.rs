@@ -50,8 +50,9 @@ impl Telemetry {
         );
         registry.register(
             "webhook_requests_unserved",
-            "Requests that no admission handler completed, by reason. Overloaded, Panicked and TimedOut requests are \
-             allowed without checks; the others get an HTTP error",
+            "Requests that no admission handler completed, by reason. Overloaded and TimedOut evictions are \
+             decided from the cache. Other Overloaded, Panicked and TimedOut requests are allowed without checks, and \
+             the rest get an HTTP error",
             telemetry.unserved.clone(),
         );
 

@@ -32,7 +32,7 @@ pub enum Unsupported {
     /// The Deployment's last rollout exceeded its progress deadline, so `handover: Restart` or `Scale` would wait for
     /// pods that do not start. Fix or undo the rollout, or set `handover: Auto`.
     RolloutFailed,
-    /// An Argo Rollout supports only `handover: Scale`. Set that method.
+    /// An Argo Rollout supports only the method `Scale`. Set `handover: Auto` or `Scale`.
     ///
     /// A restart would run all of the Rollout's steps, and a detached pod would make its PodDisruptionBudget expect
     /// twice as many pods.
@@ -116,7 +116,7 @@ impl Unsupported {
                  not start; fix or undo the rollout, or set handover: Auto"
                 .to_owned(),
             Self::RolloutNeedsScale => {
-                "an Argo Rollout supports no other handover method; set handover: Scale in its HandoverPolicy"
+                "an Argo Rollout supports no other handover method; set handover: Auto or Scale in its HandoverPolicy"
                     .to_owned()
             }
             Self::RolloutInProgress => "the Argo Rollout is between two revisions and could add the surge pod to \
