@@ -1,14 +1,40 @@
 #!/bin/sh
 # For `belay drain --exec`: upgrades a kubeadm node that uses apt. You can repeat it after a failure.
+# With --download, for `belay drain --until`: only downloads the packages, while the node still runs its pods.
 set -eu
 
-version=${1:?usage: kubeadm-upgrade.sh VERSION, such as 1.34.3}
+case $#:${2:-} in
+  1: | 2:--download) version=${1#v} ;;
+  *)
+    echo "usage: kubeadm-upgrade.sh VERSION [--download], with a version such as 1.34.3" >&2
+    exit 2
+    ;;
+esac
 
 remote() { ssh -n -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 "$BELAY_NODE" sudo -n "$@"; }
 
+# Repeats an apt command while another process, such as an automatic update, has a lock. DPkg::Lock::Timeout would not
+# cover `apt-get update`, downloads or `apt-mark`. Belay's --timeout ends this loop.
+remote_apt() {
+  until output=$(remote env LC_ALL=C DEBIAN_FRONTEND=noninteractive "$@" 2>&1); do
+    printf '%s\n' "$output" >&2
+    case $output in
+      *"Could not get lock"* | *"locked by another process"*) sleep 10 ;;
+      *) return 1 ;;
+    esac
+  done
+  printf '%s\n' "$output"
+}
+
+apt_install() { remote_apt apt-get install --yes --allow-change-held-packages "$@"; }
+
+download_packages() {
+  apt_install --download-only "$@" "'kubeadm=$version-*'" "'kubelet=$version-*'" "'kubectl=$version-*'"
+}
+
 install_package() {
-  remote env DEBIAN_FRONTEND=noninteractive apt-get install --yes --allow-change-held-packages "'$1=$version-*'"
-  remote apt-mark hold "$1"
+  apt_install "'$1=$version-*'"
+  remote_apt apt-mark hold "$1"
 }
 
 # A kubelet must not be newer than the API server.
@@ -21,7 +47,15 @@ case $server in
     ;;
 esac
 
-remote apt-get update
+# If the packages are on the node already, the upgrade needs no repository.
+if ! download_packages --no-download > /dev/null 2>&1; then
+  remote_apt apt-get update
+  download_packages
+fi
+if [ $# -eq 2 ]; then
+  exit 0
+fi
+
 install_package kubeadm
 remote kubeadm upgrade node
 

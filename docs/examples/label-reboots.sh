@@ -1,14 +1,21 @@
 #!/bin/sh
-# Sets the label reboot-required on every node, to true or false. Debian and Ubuntu create the file that it checks.
-# Fails if a node cannot be checked.
+# Sets the label reboot-required on every Debian or Ubuntu node, to true or false. Fails if a node cannot be checked.
 set -eu
+
+# Only optional packages, such as unattended-upgrades, create the marker file. A kernel that was installed after the boot
+# therefore counts too. dpkg keeps a file's modification time, so the check uses the time of its last status change.
+# shellcheck disable=SC2016 # The node's shell expands the variables.
+check='
+  [ -e /var/run/reboot-required ] && exit 0
+  booted=$(sed -n "s/^btime //p" /proc/stat) || exit 2
+  kernels=$(find /boot/ -maxdepth 1 -name "vmlinu[xz]-*" -newerct "@$booted") || exit 2
+  [ -n "$kernels" ]'
 
 nodes=$(kubectl get nodes --output 'jsonpath={.items[*].metadata.name}')
 
 for node in $nodes; do
   status=0
-  ssh -n -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 "$node" \
-    test -e /var/run/reboot-required || status=$?
+  ssh -n -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 "$node" "$check" || status=$?
 
   case $status in
     0) required=true ;;

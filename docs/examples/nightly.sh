@@ -1,25 +1,55 @@
 #!/bin/sh
 # Reboots the nodes that need it. No node starts after 05:00, or during a critical alert.
 # Needs label-reboots.sh, reboot.sh and no-alerts.sh in its directory. Further arguments are flags for `belay drain`.
+# If NOTIFY_URL is set, posts {"text": "RESULT AND SUMMARY"} to it after every run.
 set -eu
 
 export PROMETHEUS_URL="${1:?usage: nightly.sh PROMETHEUS_URL [FLAG...]}"
 shift
 cd "$(dirname "$0")"
 
-# The lock remains after a failure. Otherwise a bad update would break one more node every night.
-if ! mkdir nightly.lock; then
-  echo "an earlier run failed or is still running; check the nodes, and then remove $PWD/nightly.lock" >&2
-  exit 1
+reboot_nodes() {
+  # The lock remains after a failure. Otherwise a bad update would break one more node every night.
+  if ! mkdir nightly.lock; then
+    echo "an earlier run failed or is still running; check the nodes, and then remove $PWD/nightly.lock"
+    return 1
+  fi
+
+  ./label-reboots.sh || return
+  nodes=$(kubectl get nodes --selector reboot-required=true --output name) || return
+
+  if [ -z "$nodes" ]; then
+    echo "No node needs a reboot."
+  else
+    # shellcheck disable=SC2016 # Belay evaluates the condition before each node.
+    belay drain --selector reboot-required=true --yes --exec ./reboot.sh \
+      --until '[ "$(date +%H)" -lt 5 ] && ./no-alerts.sh "$PROMETHEUS_URL"' "$@" || return
+  fi
+
+  rmdir nightly.lock
+}
+
+# Belay's last lines are its summary, and the cause of a stop.
+notify() {
+  tail -n 25 "$log" |
+    jq --raw-input --slurp --arg result "$1" '{text: ($result + "\n\n" + .)}' |
+    curl --fail --silent --show-error --max-time 30 --retry 3 --output /dev/null \
+      --header 'Content-Type: application/json' --data-binary @- --url "$NOTIFY_URL"
+}
+
+log=$(mktemp "$PWD/nightly-$(date +%F)-XXXXXX.log")
+status=0
+reboot_nodes "$@" > "$log" 2>&1 || status=$?
+cat "$log"
+
+if [ "$status" -eq 0 ]; then
+  result="The nightly reboots succeeded."
+else
+  result="The nightly reboots FAILED with exit code $status. The log is $log on $(uname -n)."
 fi
 
-./label-reboots.sh
-nodes=$(kubectl get nodes --selector reboot-required=true --output name)
-
-if [ -n "$nodes" ]; then
-  # shellcheck disable=SC2016 # Belay evaluates the condition before each node.
-  belay drain --selector reboot-required=true --yes --exec ./reboot.sh \
-    --until '[ "$(date +%H)" -lt 5 ] && ./no-alerts.sh "$PROMETHEUS_URL"' "$@"
+if [ -n "${NOTIFY_URL:-}" ] && ! notify "$result"; then
+  echo "cannot post the summary to NOTIFY_URL" >&2
+  [ "$status" -ne 0 ] || status=1
 fi
-
-rmdir nightly.lock
+exit "$status"
