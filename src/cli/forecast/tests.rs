@@ -278,8 +278,6 @@ async fn json_is_the_unchanged_forecast() {
 async fn documented_output_is_up_to_date() {
     // The page, the flags, and whether the page shows the fixes.
     let table = [
-        ("README.md", "--evictor eks", false),
-        ("docs/getting-started/quickstart.md", "--all", false),
         (
             "docs/guides/cluster-upgrade.md",
             "--node-pool general --evictor eks",

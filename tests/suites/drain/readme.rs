@@ -1,5 +1,6 @@
-//! Generates the README's picture and summary of `belay drain` from a run on a pseudo-terminal.
+//! Generates the README's picture of `belay drain` from a run on a pseudo-terminal.
 
+mod example;
 mod svg;
 
 use std::num::NonZeroU16;
@@ -7,7 +8,7 @@ use std::num::NonZeroU16;
 use anyhow::{Context as _, ensure};
 use belay_e2e::terminal::Terminal;
 use belay_e2e::world::{Namespace, test_alone};
-use belay_testing::generated::{assert_console_output, assert_generated};
+use belay_testing::generated::assert_generated;
 use serde_json::json;
 
 use super::operator::Operator;
@@ -102,16 +103,6 @@ fn readme_shows_a_real_run() {
             picture.replace(actual, fixed)
         });
         assert_generated("docs/images/drain-terminal.svg", &picture);
-        let text = screen(&terminal.output()).contents();
-        let summary = text
-            .find("Finished 1")
-            .map(|start| &text[start..])
-            .with_context(|| text.clone())?;
-        assert_console_output(
-            "README.md",
-            COMMAND,
-            &format!("…\n{}\n", summary.trim_end()),
-        );
         Ok(())
     });
 }

@@ -450,6 +450,8 @@ pub(super) static STAGES: &[Stage] = &[
         .subject(&[
             "README.md",
             "docs/examples/drain-role.yaml",
+            "docs/examples/shop.yaml",
+            "docs/getting-started/quickstart.md",
             "docs/images/drain-terminal.svg",
         ]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::programs::which;
 use belay_e2e::tools::{Running, Tool};
 use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -77,7 +76,10 @@ impl Environment {
         let cluster = Cluster::start(Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
-            namespace.nodes(2).await?;
+            // Without taints, the nodes also run the README's example.
+            namespace
+                .nodes_with(2, &json!({"spec": {"taints": []}}))
+                .await?;
             anyhow::Ok(namespace)
         })?;
         let version = cluster
@@ -334,35 +336,25 @@ impl Environment {
         Ok(WorkloadState { pods, holds })
     }
 
-    /// Prints commands to try, and waits for Ctrl-C.
+    /// Prints how to use the cluster, and waits for Ctrl-C.
     pub(super) fn wait_for_user(&self) {
-        let kubectl = which("kubectl").map_or_else(
-            || self.tools.kubectl.display().to_string(),
-            |_| "kubectl".to_owned(),
-        );
-        let node = self
-            .block_on(self.ready_pod())
-            .map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
-        let namespace = &self.namespace;
-        println!(
-            "\nThe cluster is still running. To drain the node again and watch, use two other terminals:\n"
-        );
-        println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
-        println!("  {kubectl} get evictionholds -A -o wide --watch\n");
-        println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
-        // On an existing cluster, `belay drain` would evict the user's own pods.
+        println!("\nThe cluster is still running. To use it, run this in another terminal:\n");
+        println!("  export KUBECONFIG={}", quoted(&self.tools.kubeconfig));
         if let ClusterKind::Local { cluster, .. } = &self.kind
             && let Ok(belay) = self.block_on(cluster.belay_binary())
         {
-            println!("  {} drain {node}", belay.display());
-            println!("  # or, with kubectl:");
+            let directories = [&belay, &self.tools.kubectl]
+                .map(|program| quoted(program.parent().unwrap_or(program)));
+            println!("  export PATH={}:\"$PATH\"", directories.join(":"));
         }
-        println!("  {kubectl} {}", self.drain_args(&node).join(" "));
-        println!(
-            "  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled"
-        );
-        println!("  {kubectl} describe handoverpolicy {WORKLOAD} -n {namespace}");
-        println!("  {kubectl} get events -n {namespace}\n");
+
+        let node = self
+            .block_on(self.ready_pod())
+            .map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
+        println!("\nThen follow the example in README.md, or repeat the drain with the webhook:\n");
+        println!("  kubectl {}", self.drain_args(&node).join(" "));
+        println!("  kubectl get evictionholds --all-namespaces --output wide");
+        println!("  kubectl uncordon {node}\n");
         println!("Press Ctrl-C to stop.");
         if let Err(error) = self.block_on(tokio::signal::ctrl_c()) {
             println!("cannot wait for Ctrl-C: {error}");
@@ -386,4 +378,9 @@ impl Environment {
             }
         }
     }
+}
+
+/// Returns a path as one word of a shell.
+fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
 }
