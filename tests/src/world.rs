@@ -46,7 +46,7 @@ pub use eviction::{Denial, Expected, Response, SLOW_READ};
 pub use handover::policy;
 pub use namespace::Namespace;
 pub use obstacles::FROZEN;
-pub use processes::{Paused, peak_resident_memory, resident_memory};
+pub use processes::{Paused, resident_memory};
 pub use replica::{ReplicaClient, eviction_head};
 pub use silence::Silenced;
 pub use waiting::{eventually, throughout};

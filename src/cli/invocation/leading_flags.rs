@@ -18,9 +18,10 @@ pub(super) fn move_after_subcommand(mut args: Vec<OsString>) -> Vec<OsString> {
         position += length;
     }
 
-    match args.get_mut(1..=position) {
-        Some(flags_and_subcommand) => flags_and_subcommand.rotate_right(1),
-        // Without the flags, clap lists the subcommands instead of calling a flag unknown.
+    match args.get(position) {
+        Some(subcommand) if subcommand != "help" => args[1..=position].rotate_right(1),
+        // Without the flags, clap prints the help instead of calling a flag unknown.
+        Some(_) => drop(args.drain(1..position)),
         None => args.truncate(1),
     }
     args

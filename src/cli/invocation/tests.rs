@@ -163,6 +163,8 @@ fn errors_after_leading_flags_name_the_cause() {
         ("belay --context prod", "Commands:"),
         ("belay --context", "Commands:"),
         ("belay --context prod --help", "Commands:"),
+        ("belay --context prod help drain", "Usage: belay drain"),
+        ("belay -n shop drain node-1", "'--pod-selector'"),
         ("belay --context prod forcast", "'forecast'"),
         ("belay --context a drain n --context b", "multiple times"),
         ("belay --context prod crds", "argument '--context'"),

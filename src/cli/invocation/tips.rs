@@ -47,6 +47,9 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
         ("drain", "--disable-eviction") => Some(
             "to override one budget that can never open, use '--override-budget <NAMESPACE/NAME>'",
         ),
+        ("drain", "-n" | "--namespace") => {
+            Some("a drain includes all namespaces; to evict only some pods, use '--pod-selector'")
+        }
         ("drain", "--delete-local-data") => {
             Some("omit this flag, because Belay always evicts pods with emptyDir volumes")
         }

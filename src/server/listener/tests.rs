@@ -12,6 +12,10 @@ async fn listener_accepts_ipv4_with_and_without_ipv6() {
     let without_ipv6 = Err(io::ErrorKind::Unsupported.into());
     for socket in [dual_stack_socket(), without_ipv6] {
         let has_ipv6 = socket.is_ok();
+        if let Ok(socket) = &socket {
+            assert!(!socket.only_v6().unwrap());
+        }
+
         let listener = bind_all(socket, mapped_loopback(0), Ipv4Addr::LOCALHOST)
             .await
             .unwrap();

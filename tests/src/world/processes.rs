@@ -36,25 +36,11 @@ impl Drop for Paused {
 /// # Errors
 /// When the pod has no process of its own.
 pub fn resident_memory(pod: &PodInfo) -> anyhow::Result<u64> {
-    status_bytes(pod, "VmRSS")
-}
-
-/// Returns the highest resident memory of a pod's process so far, in bytes (`VmHWM` in proc(5)).
-///
-/// # Errors
-/// If the pod has no process.
-pub fn peak_resident_memory(pod: &PodInfo) -> anyhow::Result<u64> {
-    status_bytes(pod, "VmHWM")
-}
-
-fn status_bytes(pod: &PodInfo, field: &str) -> anyhow::Result<u64> {
     let path = format!("/proc/{}/status", process_of(pod)?.as_raw_nonzero());
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    Ok(kilobytes.with_context(|| format!("no {field} in {path}"))? * 1024)
+    Ok(kilobytes.with_context(|| format!("no VmRSS in {path}"))? * 1024)
 }
 
 /// Finds a pod's process by its `KUBECONFIG`, whose path contains the pod's UID.

@@ -42,8 +42,7 @@ type Placement struct {
 
 // Placements has one Placement per pod.
 type Placements struct {
-	Pods    []Placement `json:"pods"`
-	Seconds float64     `json:"seconds"`
+	Pods []Placement `json:"pods"`
 }
 
 type classes []*resourceapi.DeviceClass
@@ -83,7 +82,6 @@ func (c *Cluster) place() (answer Placements, err error) {
 		AggregatedCapacity:       structured.NewConsumedCapacityCollection(),
 	}
 	hold(state, features, c.Held)
-	began := processorTime()
 	for _, pod := range c.Pods {
 		// Create one allocator per pod, as kube-scheduler does, because an allocator caches the remaining counters.
 		allocator, err := structured.NewAllocator(context.Background(), features, state, c.Classes, c.Slices, cache)
@@ -97,7 +95,6 @@ func (c *Cluster) place() (answer Placements, err error) {
 			break
 		}
 	}
-	answer.Seconds = (processorTime() - began).Seconds()
 	return answer, nil
 }
 

@@ -1,5 +1,5 @@
-// Command device-allocator reports which devices kube-scheduler's allocator assigns to ResourceClaims, which devices match
-// CEL selectors, and how long each takes.
+// Command device-allocator reports which devices kube-scheduler's allocator assigns to ResourceClaims, and which devices
+// match CEL selectors.
 //
 // It reads one JSON question per line from standard input, and writes one line for each. No API server runs. Tests compare
 // Belay's allocator with it.
@@ -11,8 +11,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
-	"time"
 
 	"github.com/go-logr/logr"
 	"k8s.io/dynamic-resource-allocation/structured"
@@ -55,11 +53,4 @@ func answer(decoder *json.Decoder, encoder *json.Encoder) error {
 		return err
 	}
 	return encoder.Encode(placements)
-}
-
-// processorTime returns the process's CPU time so far, including garbage collection.
-func processorTime() time.Duration {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -17,8 +17,6 @@ type Selectors struct {
 // "invalid" if the expression does not compile.
 type Verdicts struct {
 	Verdicts []string `json:"verdicts"`
-	// Seconds is the evaluation time, excluding compilation.
-	Seconds float64 `json:"seconds"`
 }
 
 func (s *Selectors) evaluate() (answer Verdicts) {
@@ -30,7 +28,6 @@ func (s *Selectors) evaluate() (answer Verdicts) {
 			continue
 		}
 		var letters []byte
-		began := processorTime()
 		for _, device := range s.Slice.Devices {
 			matches, _, err := compiled.DeviceMatches(context.Background(), cel.Device{
 				Driver:                   s.Slice.Driver,
@@ -47,7 +44,6 @@ func (s *Selectors) evaluate() (answer Verdicts) {
 				letters = append(letters, 'f')
 			}
 		}
-		answer.Seconds += (processorTime() - began).Seconds()
 		answer.Verdicts = append(answer.Verdicts, string(letters))
 	}
 	return answer

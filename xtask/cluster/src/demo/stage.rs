@@ -203,7 +203,9 @@ impl Environment {
         let started = Instant::now();
         match &self.kind {
             ClusterKind::Local { cluster, .. } => {
-                println!("Installing Belay: helm install belay charts/belay -n {BELAY_NAMESPACE}");
+                println!(
+                    "Installing Belay on two more nodes: helm install belay charts/belay -n {BELAY_NAMESPACE}"
+                );
                 cluster.belay().await?;
             }
             ClusterKind::Existing { image, .. } => {
