@@ -3,24 +3,34 @@
 # With --download, for `belay drain --until`: only downloads the packages, while the node still runs its pods.
 set -eu
 
+usage() {
+  echo "usage: kubeadm-upgrade.sh VERSION [--download], with a version such as 1.34.3" >&2
+  exit 2
+}
+
 case $#:${2:-} in
   1: | 2:--download) version=${1#v} ;;
-  *)
-    echo "usage: kubeadm-upgrade.sh VERSION [--download], with a version such as 1.34.3" >&2
-    exit 2
-    ;;
+  *) usage ;;
 esac
+printf '%s\n' "$version" | grep -Eqx '[0-9]+\.[0-9]+\.[0-9]+' || usage
+: "${BELAY_NODE:?set it to the name of a node, or run this script from belay drain}"
 
 remote() { ssh -n -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 "$BELAY_NODE" sudo -n "$@"; }
 
 # Repeats an apt command while another process, such as an automatic update, has a lock. DPkg::Lock::Timeout would not
 # cover `apt-get update`, downloads or `apt-mark`. Belay's --timeout ends this loop.
+# Only lock errors are written to stderr, so a caller that discards the output still shows why it waits.
 remote_apt() {
   until output=$(remote env LC_ALL=C DEBIAN_FRONTEND=noninteractive "$@" 2>&1); do
-    printf '%s\n' "$output" >&2
     case $output in
-      *"Could not get lock"* | *"locked by another process"*) sleep 10 ;;
-      *) return 1 ;;
+      *"Could not get lock"* | *"locked by another process"*)
+        printf '%s\n' "$output" >&2
+        sleep 10
+        ;;
+      *)
+        printf '%s\n' "$output"
+        return 1
+        ;;
     esac
   done
   printf '%s\n' "$output"
@@ -48,7 +58,7 @@ case $server in
 esac
 
 # If the packages are on the node already, the upgrade needs no repository.
-if ! download_packages --no-download > /dev/null 2>&1; then
+if ! download_packages --no-download > /dev/null; then
   remote_apt apt-get update
   download_packages
 fi

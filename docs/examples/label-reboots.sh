@@ -2,6 +2,11 @@
 # Sets the label reboot-required on every Debian or Ubuntu node, to true or false. Fails if a node cannot be checked.
 set -eu
 
+if [ $# -ne 0 ]; then
+  echo "usage: label-reboots.sh, without arguments; it labels every node" >&2
+  exit 2
+fi
+
 # Only optional packages, such as unattended-upgrades, create the marker file. A kernel that was installed after the boot
 # therefore counts too. dpkg keeps a file's modification time, so the check uses the time of its last status change.
 # shellcheck disable=SC2016 # The node's shell expands the variables.

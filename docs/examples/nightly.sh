@@ -4,9 +4,38 @@
 # If NOTIFY_URL is set, posts {"text": "RESULT AND SUMMARY"} to it after every run.
 set -eu
 
-export PROMETHEUS_URL="${1:?usage: nightly.sh PROMETHEUS_URL [FLAG...]}"
+case ${1:-} in
+  "" | -*)
+    echo "usage: nightly.sh PROMETHEUS_URL [FLAG...]" >&2
+    exit 2
+    ;;
+esac
+
+export PROMETHEUS_URL="$1"
 shift
 cd "$(dirname "$0")"
+
+# Runs a command, and forwards a signal to it. Otherwise Belay would continue to reboot nodes after this script is stopped.
+run_stoppable() {
+  "$@" &
+  child=$!
+  trap 'kill "$child" 2> /dev/null' HUP INT TERM
+
+  # A signal interrupts `wait` while the command is still stopping.
+  while :; do
+    child_status=0
+    wait "$child" || child_status=$?
+    kill -0 "$child" 2> /dev/null || break
+  done
+
+  trap - HUP INT TERM
+  return "$child_status"
+}
+
+# shellcheck disable=SC2016 # Belay evaluates the condition before each node.
+may_start_node='
+  [ "$(date +%H)" -lt 5 ] || { echo "no node starts after 05:00" >&2; exit 1; }
+  ./no-alerts.sh "$PROMETHEUS_URL"'
 
 reboot_nodes() {
   # The lock remains after a failure. Otherwise a bad update would break one more node every night.
@@ -15,15 +44,14 @@ reboot_nodes() {
     return 1
   fi
 
-  ./label-reboots.sh || return
+  run_stoppable ./label-reboots.sh || return
   nodes=$(kubectl get nodes --selector reboot-required=true --output name) || return
 
   if [ -z "$nodes" ]; then
     echo "No node needs a reboot."
   else
-    # shellcheck disable=SC2016 # Belay evaluates the condition before each node.
-    belay drain --selector reboot-required=true --yes --exec ./reboot.sh \
-      --until '[ "$(date +%H)" -lt 5 ] && ./no-alerts.sh "$PROMETHEUS_URL"' "$@" || return
+    run_stoppable belay drain --selector reboot-required=true --yes --exec ./reboot.sh \
+      --until "$may_start_node" "$@" || return
   fi
 
   rmdir nightly.lock
@@ -46,6 +74,7 @@ if [ "$status" -eq 0 ]; then
   result="The nightly reboots succeeded."
 else
   result="The nightly reboots FAILED with exit code $status. The log is $log on $(uname -n)."
+  result="$result Later runs fail until you check the nodes and remove $PWD/nightly.lock."
 fi
 
 if [ -n "${NOTIFY_URL:-}" ] && ! notify "$result"; then

@@ -3,7 +3,13 @@
 # IGNORED_ALERTS lists the names of alerts to ignore, separated by spaces or commas. Needs curl and jq.
 set -eu
 
-url=${1:?usage: no-alerts.sh PROMETHEUS_URL}
+case $#:${1:-} in
+  1:[!-]*) url=$1 ;;
+  *)
+    echo "usage: [IGNORED_ALERTS=NAME,...] no-alerts.sh PROMETHEUS_URL" >&2
+    exit 2
+    ;;
+esac
 
 response=$(curl --fail --silent --show-error --max-time 30 --data-urlencode query=ALERTS "${url%/}/api/v1/query")
 
