@@ -60,7 +60,7 @@ impl Proposal {
                 list_at_most(&self.finished, 50)
             };
             let message = format!(
-                "this continues an earlier run, and skips {nodes}; to include them, add --start-over"
+                "this continues an earlier run, and skips {nodes}; to start again, add --start-over"
             );
             reporter.emit(&Event::new(EventKind::Resumed, None).with(message));
         }
