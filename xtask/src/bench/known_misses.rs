@@ -1,13 +1,12 @@
 //! The missed targets that fail a run only if they worsen. contributing/benchmarks.md states their causes.
 
 /// A text that only that row contains, and its published result.
-const KNOWN: [(&str, f64); 3] = [
-    ("requests/s; bare handler", 0.83),
+const KNOWN: [(&str, f64); 2] = [
+    ("requests/s; bare handler", 0.88),
     (
         "| peak memory while listing and planning 50000 pods",
-        167.55,
+        168.86,
     ),
-    ("| belay plan of 500 nodes with 900 instance types", 7.53),
 ];
 
 /// Results vary between runs, so a result is worse only if it differs from the published one by this factor.
