@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 
-/// The backlog of `TcpListener::bind` in mio.
+/// The most connections that can wait to be accepted. The kernel limits it to `net.core.somaxconn` (listen(2)).
 const BACKLOG: i32 = 1024;
 
 /// Listens on an address. `[::]` includes all IPv4 addresses, and only those if the kernel lacks IPv6.
