@@ -108,6 +108,11 @@ impl ConnectArgs {
         Ok((client, self.describe().await?))
     }
 
+    /// Returns the URL of the API server.
+    pub(super) async fn server(&self) -> anyhow::Result<String> {
+        Ok(self.config().await?.kube.cluster_url.to_string())
+    }
+
     /// Returns the context that the user selected, or else the API server's host.
     async fn describe(&self) -> anyhow::Result<String> {
         let config = self.config().await?;

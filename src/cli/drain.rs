@@ -58,6 +58,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
     let (client, cluster_name) = args.connect.connect_for_long_run().await?;
     let options = Options {
         cluster_name,
+        server: args.connect.server().await?,
         request_timeout: args.connect.request_timeout,
         query: args.query(),
         consent: args.consent(),
@@ -83,12 +84,15 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         }
 
         Box::pin(proposal.check(&client, &reporter)).await?;
-        if mode == Mode::Unattended {
+        let has_waited = proposal.wait_for_earlier_commands(&reporter).await?;
+        if mode == Mode::Unattended && !has_waited {
             break proposal;
         }
 
-        let is_proposal_shown = format != Format::Json && stdout().is_terminal();
-        confirm(&proposal, is_proposal_shown)?;
+        if mode == Mode::Prompt {
+            let is_proposal_shown = format != Format::Json && stdout().is_terminal();
+            confirm(&proposal, is_proposal_shown)?;
+        }
         if proposal.is_current(&client, &reporter).await? {
             break proposal;
         }

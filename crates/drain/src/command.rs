@@ -1,5 +1,10 @@
 //! Runs the user's commands. The node's name is passed only in the environment, so the shell never parses it.
 
+#[cfg(unix)]
+mod lock;
+#[cfg(not(unix))]
+mod no_lock;
+
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -7,10 +12,17 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
+#[cfg(unix)]
+pub(crate) use self::lock::Locks;
+#[cfg(not(unix))]
+pub(crate) use self::no_lock::Locks;
+
 const SHELL: &str = if cfg!(windows) { "cmd" } else { "/bin/sh" };
 
 /// The flag of [`SHELL`] that precedes a command.
 const COMMAND_FLAG: &str = if cfg!(windows) { "/C" } else { "-c" };
+
+const NODE_VARIABLE: &str = "BELAY_NODE";
 
 /// A longer line of output is split.
 const MAX_LINE_BYTES: u64 = 16 * 1024;
@@ -18,58 +30,103 @@ const MAX_LINE_BYTES: u64 = 16 * 1024;
 /// How long output is read after a command has exited. A process that it left behind can keep the pipes open.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
-fn shell(text: &str, node: &str) -> Command {
-    let mut command = Command::new(SHELL);
-    command.arg(COMMAND_FLAG).env("BELAY_NODE", node);
-    // `cmd` does not undo the escapes that `arg` adds (rust-lang/rust#92939). It removes the outer quotes.
-    #[cfg(windows)]
-    command.raw_arg(format!("\"{text}\""));
-    #[cfg(not(windows))]
-    command.arg(text);
+/// One of the user's commands, for one node.
+#[derive(Clone, Copy)]
+pub(crate) struct Invocation<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) node: &'a str,
+    /// If set, the command holds the node's lock, and does not start if another command holds it.
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix has locks"))]
+    pub(crate) locks: Option<&'a Locks>,
+}
 
-    // A dedicated process group lets Belay terminate the command's children too. With a terminal, the command must
-    // remain in the foreground group, so that it can ask for a password.
+/// The standard streams of a command.
+struct Streams {
+    input: Stdio,
+    output: Stdio,
+    errors: Stdio,
+}
+
+impl Invocation<'_> {
     #[cfg(unix)]
-    if std::fs::File::open("/dev/tty").is_err() {
-        command.process_group(0);
+    fn start(self, streams: Streams) -> io::Result<TerminateOnDrop> {
+        let (mut command, lock) = match self.locks {
+            Some(locks) => {
+                let (command, lock) = locks.shell(self.text, self.node)?;
+                (command, Some(lock))
+            }
+            None => {
+                let mut command = Command::new(SHELL);
+                command
+                    .args([COMMAND_FLAG, self.text])
+                    .stdout(streams.output);
+                (command, None)
+            }
+        };
+
+        // A dedicated process group lets Belay terminate the command's children too. With a terminal, the command must
+        // remain in the foreground group, so that it can ask for a password.
+        if std::fs::File::open("/dev/tty").is_err() {
+            command.process_group(0);
+        }
+
+        let child = command
+            .env(NODE_VARIABLE, self.node)
+            .stdin(streams.input)
+            .stderr(streams.errors)
+            .spawn()?;
+        Ok(TerminateOnDrop { child, lock })
     }
 
-    command
+    #[cfg(windows)]
+    fn start(self, streams: Streams) -> io::Result<TerminateOnDrop> {
+        let child = Command::new(SHELL)
+            .arg(COMMAND_FLAG)
+            // `cmd` does not undo the escapes that `arg` adds (rust-lang/rust#92939). It removes the outer quotes.
+            .raw_arg(format!("\"{}\"", self.text))
+            .env(NODE_VARIABLE, self.node)
+            .stdin(streams.input)
+            .stdout(streams.output)
+            .stderr(streams.errors)
+            .spawn()?;
+        Ok(TerminateOnDrop { child })
+    }
 }
 
 /// Runs a command, and terminates it if the future is dropped. Its output goes to standard error.
-pub(crate) async fn run(text: &str, node: &str) -> io::Result<ExitStatus> {
-    let child = shell(text, node).stdout(io::stderr()).spawn()?;
-    let mut running = TerminateOnDrop(child);
-    running.0.wait().await
+pub(crate) async fn run(invocation: Invocation<'_>) -> io::Result<ExitStatus> {
+    let mut running = invocation.start(Streams {
+        input: Stdio::inherit(),
+        output: io::stderr().into(),
+        errors: Stdio::inherit(),
+    })?;
+    running.child.wait().await
 }
 
 /// Like [`run`], for a command that can run while other nodes are in progress. It has no input, and `on_line` receives
 /// its output.
 pub(crate) async fn run_captured(
-    text: &str,
-    node: &str,
+    invocation: Invocation<'_>,
     on_line: &dyn Fn(&str),
 ) -> io::Result<ExitStatus> {
-    let child = shell(text, node)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
-    let mut running = TerminateOnDrop(child);
+    let mut running = invocation.start(Streams {
+        input: Stdio::null(),
+        output: Stdio::piped(),
+        errors: Stdio::piped(),
+    })?;
 
     let output = futures::future::try_join(
-        forward(running.0.stdout.take(), on_line),
-        forward(running.0.stderr.take(), on_line),
+        forward(running.child.stdout.take(), on_line),
+        forward(running.child.stderr.take(), on_line),
     );
     let mut output = std::pin::pin!(output);
 
     tokio::select! {
         read = &mut output => {
             read?;
-            running.0.wait().await
+            running.child.wait().await
         }
-        status = running.0.wait() => {
+        status = running.child.wait() => {
             if let Ok(read) = tokio::time::timeout(LAST_OUTPUT, output).await {
                 read?;
             }
@@ -172,22 +229,38 @@ pub(crate) fn check(_: &str) -> io::Result<()> {
     Ok(())
 }
 
-struct TerminateOnDrop(Child);
+struct TerminateOnDrop {
+    child: Child,
+    #[cfg(unix)]
+    lock: Option<lock::LockFile>,
+}
+
+impl TerminateOnDrop {
+    #[cfg(unix)]
+    fn terminate(&mut self) -> io::Result<()> {
+        use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+        let Some(shell) = self.child.id().and_then(|id| Pid::from_raw(id as i32)) else {
+            return Ok(());
+        };
+        if kill_process_group(shell, Signal::TERM).is_ok() {
+            return Ok(());
+        }
+
+        // A shell that holds a lock forwards no signal, and exits after its command.
+        let command = self.lock.as_ref().and_then(lock::LockFile::command_process);
+        Ok(kill_process(command.unwrap_or(shell), Signal::TERM)?)
+    }
+
+    #[cfg(not(unix))]
+    fn terminate(&mut self) -> io::Result<()> {
+        self.child.start_kill()
+    }
+}
 
 impl Drop for TerminateOnDrop {
     fn drop(&mut self) {
-        #[cfg(unix)]
-        let result = {
-            use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-            let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id as i32)) else {
-                return;
-            };
-            kill_process_group(pid, Signal::TERM).or_else(|_| kill_process(pid, Signal::TERM))
-        };
-        #[cfg(not(unix))]
-        let result = self.0.start_kill();
-
-        if let Err(error) = result {
+        if let Err(error) = self.terminate() {
             tracing::warn!(%error, "cannot terminate the command, so it may still be running");
         }
     }

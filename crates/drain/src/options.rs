@@ -14,6 +14,8 @@ use crate::progress;
 pub struct Options {
     /// Describes the cluster to the user.
     pub cluster_name: String,
+    /// The URL of the API server, which identifies the cluster on this machine.
+    pub server: String,
     /// How long the client waits for data. Zero means no limit.
     pub request_timeout: Duration,
     pub belay_namespace: String,

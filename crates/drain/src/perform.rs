@@ -10,6 +10,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::Client;
 
+use crate::command::{Invocation, Locks};
 use crate::options::Options;
 use crate::planning::SharedDocuments;
 use crate::protocol::{CommandFlag, CommandStatus, ErrorKind, Reply, Request, RequestError};
@@ -127,11 +128,20 @@ impl Performer<'_> {
             CommandFlag::Exec => &self.options.exec,
             CommandFlag::Until => &self.options.until,
         };
-        let status = match text {
-            Some(text) if is_alone => self.reporter.lend_terminal(command::run(text, node)).await,
-            Some(text) => {
+        let locks = (flag == CommandFlag::Exec).then(|| Locks::new(&self.options.server));
+        let invocation = text.as_deref().map(|text| Invocation {
+            text,
+            node,
+            locks: locks.as_ref(),
+        });
+
+        let status = match invocation {
+            Some(invocation) if is_alone => {
+                self.reporter.lend_terminal(command::run(invocation)).await
+            }
+            Some(invocation) => {
                 let on_line = |line: &str| self.reporter.command_output(node, line);
-                command::run_captured(text, node, &on_line).await
+                command::run_captured(invocation, &on_line).await
             }
             None => Err(std::io::Error::other("the flag is not set")),
         };

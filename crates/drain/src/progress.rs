@@ -23,8 +23,7 @@ pub(crate) const RESUMABLE_FOR: SignedDuration = SignedDuration::from_hours(24);
 const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
-/// Returns a digest of the selection and of `--exec`, whose text can contain secrets. It is FNV-1a, because the standard
-/// library's hash can change between Rust versions.
+/// Returns a digest of the selection and of `--exec`, whose text can contain secrets.
 pub(crate) fn digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
     let selection = match nodes {
         NodeSelection::Named(names) => json!({"names": BTreeSet::from_iter(names)}),
@@ -32,8 +31,11 @@ pub(crate) fn digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
         NodeSelection::Selector(selector) => json!({"selector": selector}),
         NodeSelection::All => json!("all"),
     };
-    let text = json!([selection, exec.map(str::trim)]).to_string();
+    stable_hash(&json!([selection, exec.map(str::trim)]).to_string())
+}
 
+/// Returns FNV-1a, because the standard library's hash can change between Rust versions.
+pub(crate) fn stable_hash(text: &str) -> String {
     let mut hash = FNV_OFFSET_BASIS;
     for byte in text.bytes() {
         hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);

@@ -491,7 +491,7 @@ impl Proposal {
                 .is_none_or(|record| record.step == Step::Started && record.has_started_command());
             if may_be_executing && !self.finished.contains(node) {
                 warnings.push(format!(
-                    "--exec of an earlier run may still be running for node {node}"
+                    "Belay cannot see whether an earlier --exec for node {node} is running on another machine, or on Windows"
                 ));
             }
         }

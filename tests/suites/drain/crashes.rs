@@ -1,11 +1,13 @@
-//! SIGKILL during a handover, followed by a second run or by `belay cleanup`. The run has then written everything that it
-//! must revert. The simulation in `crates/drain` crashes runs at all other steps.
+//! SIGKILL, followed by a second run or by `belay cleanup`. During a handover, the run has written everything that it must
+//! revert. During `--exec`, it leaves a process. The simulation in `crates/drain` crashes runs at all other steps.
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, ReadinessGate, test_alone};
 
-use super::scene::{Scene, add_node, ensure_node_unmarked, is_cordoned, renew_leases, test};
-use super::script::Script;
+use super::operator::Operator;
+use super::run::Run;
+use super::scene::{QUIET, Scene, add_node, ensure_node_unmarked, is_cordoned, renew_leases, test};
+use super::script::{Mode, Script};
 use crate::support::SOON;
 
 /// A run that has finished one node, and has detached the pod of the second.
@@ -18,6 +20,13 @@ struct Crash {
 impl Crash {
     /// The gate keeps the replacement unready.
     async fn cause(ns: &Namespace) -> anyhow::Result<(Self, ReadinessGate)> {
+        let (crash, gate, run) = Self::prepare(ns).await?;
+        run.kill().await?;
+        Ok((crash, gate))
+    }
+
+    /// Also returns the run, which is still waiting for the replacement.
+    async fn prepare(ns: &Namespace) -> anyhow::Result<(Self, ReadinessGate, Run)> {
         let crash = Self {
             scene: Scene::create(ns).await?,
             finished: add_node(ns).await?,
@@ -30,8 +39,7 @@ impl Crash {
         let run = scene.operator.drain(&crash.args()).await?;
         run.event("Detached", &scene.pod.name).await?;
         scene.web.unready_pod(SOON).await?;
-        run.kill().await?;
-        Ok((crash, gate))
+        Ok((crash, gate, run))
     }
 
     fn args(&self) -> [&str; 4] {
@@ -67,6 +75,52 @@ fn second_run_completes_the_drain_after_sigkill() {
         );
         ensure_node_unmarked(ns, finished).await?;
         scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn second_run_does_not_overlap_the_command_of_a_killed_run() {
+    test("orphan", async |ns: &Namespace| {
+        let node = add_node(ns).await?;
+        let _leases = renew_leases(ns, std::slice::from_ref(&node));
+        let script = Script::create(ns)?;
+        let operator = Operator::create(ns).await?;
+        let args = [&node, "--exec", &script.command];
+        script.set(Mode::Blocked)?;
+
+        let killed = operator.drain(&args).await?;
+        script.wait_for_calls(&killed, 1).await?;
+        killed.kill().await?;
+
+        // Another command must not touch the node either.
+        let impatient = operator
+            .drain(&[&node, "--exec", "true", "--timeout=5s"])
+            .await?;
+        impatient.exits_with(1).await?;
+        ensure!(
+            impatient.stderr_contains(&format!("still running for node {node}"))
+                && is_cordoned(ns, &node).await?,
+            "{impatient}"
+        );
+
+        let run = operator.drain(&args).await?;
+        run.event("Waiting", "still running").await?;
+        ns.throughout("the command does not start again", QUIET, async || {
+            ensure!(
+                script.calls().len() == 1 && run.process.is_running(),
+                "{run}"
+            );
+            Ok(())
+        })
+        .await?;
+
+        script.clear(Mode::Blocked)?;
+        run.exits_with(0).await?;
+        ensure!(
+            script.successes().len() == 2 && !is_cordoned(ns, &node).await?,
+            "{run}"
+        );
+        ensure_node_unmarked(ns, &node).await
     });
 }
 

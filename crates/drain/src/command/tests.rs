@@ -25,7 +25,12 @@ async fn captured_command_reports_both_streams_and_does_not_wait_for_a_backgroun
     let lines = std::cell::RefCell::new(Vec::new());
     // The loop ends when its pipe is closed.
     let text = r#"echo "$BELAY_NODE"; echo error >&2; (while echo; do sleep 0.1; done) & exit 3"#;
-    let status = super::run_captured(text, "n1", &|line| lines.borrow_mut().push(line.to_owned()))
+    let invocation = super::Invocation {
+        text,
+        node: "n1",
+        locks: None,
+    };
+    let status = super::run_captured(invocation, &|line| lines.borrow_mut().push(line.to_owned()))
         .await
         .unwrap();
     let mut lines = lines.into_inner();

@@ -5,16 +5,20 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_cluster::clock::Clock;
 use belay_cluster::watch::discovery::Documents;
-use belay_forecast::WorkloadId;
+use belay_forecast::{WorkloadId, duration};
 use belay_inspect::input::progress::ProgressLine;
 use kube::Client;
 use tokio::time::Instant;
 
 use super::{Mode, Proposal};
+use crate::command::Locks;
 use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::reporter::Reporter;
 use crate::{api, claim, command, permissions, planning};
+
+/// How often a run checks whether the command of an earlier run has exited.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Fails if a command cannot start. A dry run returns warnings instead, because it often runs on another machine.
 fn check_commands(commands: [(&str, Option<&str>); 2], mode: Mode) -> anyhow::Result<Vec<String>> {
@@ -78,13 +82,50 @@ impl Proposal {
 
     /// Checks that the user has every permission, and that no other run is draining one of the nodes.
     pub async fn check(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<()> {
+        if self.options.exec.is_some() {
+            let locks = Locks::new(&self.options.server);
+            locks.check().context("cannot run the command of --exec")?;
+        }
+
         let overridden = self.plan.forecast.handovers.overrides.budgets.keys();
         let deletes_in = overridden.filter_map(WorkloadId::namespace).collect();
         permissions::check(client, self.options.exec.is_some(), deletes_in).await?;
         self.check_claims_are_abandoned(client, reporter).await
     }
 
-    /// Returns whether the planned nodes are unchanged, and warns if not. A prompt can wait for hours.
+    /// Waits up to `--timeout` until no `--exec` of an earlier run is running for a planned node on this machine. Returns
+    /// whether it has waited.
+    pub async fn wait_for_earlier_commands(&self, reporter: &Reporter) -> anyhow::Result<bool> {
+        let locks = Locks::new(&self.options.server);
+        let find_holder = |node: &str| {
+            locks
+                .describe_holder(node)
+                .with_context(|| format!("cannot check whether --exec is running for node {node}"))
+        };
+        let timeout = self.options.query.timeout_seconds;
+        let started = Instant::now();
+
+        let mut has_waited = false;
+        for node in &self.plan.nodes {
+            let Some(holder) = find_holder(node)? else {
+                continue;
+            };
+            reporter.emit(&Event::new(EventKind::Waiting, Some(node)).with(holder));
+            has_waited = true;
+
+            while let Some(holder) = find_holder(node)? {
+                ensure!(
+                    timeout == 0 || started.elapsed().as_secs() < timeout,
+                    "the wait before the run exceeded --timeout ({}), and nothing was changed: {holder}",
+                    duration(timeout)
+                );
+                tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+            }
+        }
+        Ok(has_waited)
+    }
+
+    /// Returns whether the planned nodes are unchanged, and warns if not. A prompt or an earlier command can take hours.
     pub async fn is_current(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<bool> {
         let nodes = api::list_nodes(client)
             .await

@@ -135,6 +135,7 @@ impl Flags {
 
         Options {
             cluster_name: "model".to_owned(),
+            server: String::new(),
             request_timeout: Duration::ZERO,
             belay_namespace: "belay".to_owned(),
             namespace: "default".to_owned(),
