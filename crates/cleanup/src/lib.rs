@@ -22,6 +22,7 @@ use belay_decide::cost::{COST_ANNOTATION, HELD_POD_COST};
 use belay_decide::hold::is_in_scope;
 use belay_decide::ownership::Key;
 use belay_decide::view::cost::parse_cost;
+use belay_drain::AbandonedClaims;
 use kube::Client;
 
 use self::report::Cleaned;
@@ -96,10 +97,11 @@ const UNFINISHED: &str = "the uninstall is incomplete. Retry the uninstall, skip
 
 /// Removes what Belay wrote and `options` does not keep, or only reports it in a dry run.
 pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyhow::Result<()> {
+    let abandoned = drains::find_abandoned(installation.client, options.keep).await?;
     if options.stop_controller {
-        stop_and_clean(installation, options).await
+        stop_and_clean(installation, options, &abandoned).await
     } else {
-        clean_after_rollout(installation, options).await
+        clean_after_rollout(installation, options, &abandoned).await
     }
 }
 
@@ -108,6 +110,7 @@ pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyh
 async fn stop_and_clean(
     installation: &Installation<'_>,
     options: &Options<'_>,
+    abandoned: &AbandonedClaims,
 ) -> anyhow::Result<()> {
     let should_stop = if options.as_hook {
         installation.runs_hooks().await?
@@ -135,7 +138,7 @@ async fn stop_and_clean(
     } else {
         "no longer denies evictions".to_owned()
     };
-    clean(installation.client, options)
+    clean(installation.client, options, abandoned)
         .await
         .with_context(|| format!("Belay is stopped and {eviction_state}, but {UNFINISHED}"))
 }
@@ -144,12 +147,13 @@ async fn stop_and_clean(
 async fn clean_after_rollout(
     installation: &Installation<'_>,
     options: &Options<'_>,
+    abandoned: &AbandonedClaims,
 ) -> anyhow::Result<()> {
     let client = installation.client;
 
     // The old controller pods would restore what they wrote, so removing it must wait for the rollout. Most clusters
     // have nothing to clean up, so a read-only pass first checks whether the wait is needed.
-    let dry_pass = FullPass::run(client, None, options.keep).await?;
+    let dry_pass = FullPass::run(client, None, options.keep, abandoned).await?;
     let holds = clean_holds(client, None, options).await?;
     let command_leftovers = if options.keep_consolidation {
         Ok(None)
@@ -167,7 +171,7 @@ async fn clean_after_rollout(
     let needs_cleanup = dry_pass.found() + holds.found > 0 || may_have_command;
 
     if options.dry_run || !needs_cleanup {
-        let nodes = drains::pass(client, options.keep, options.dry_run).await?;
+        let nodes = drains::pass(client, options.keep, abandoned, options.dry_run).await?;
 
         let mut report = Report::new(options.dry_run, dry_pass.surges.objects);
         report.add(dry_pass.pods.objects);
@@ -175,14 +179,16 @@ async fn clean_after_rollout(
         if let Ok(Some(leftovers)) = &command_leftovers {
             report.add(leftovers.iter().cloned());
         }
-        report.add(nodes);
+        report.add(nodes.objects);
+        report.skip(dry_pass.pods.skipped);
+        report.skip(nodes.skipped);
 
         (options.report)(&report)?;
         return command_leftovers.map(drop);
     }
 
     installation.await_rollout().await?;
-    let result = clean(client, options).await;
+    let result = clean(client, options, abandoned).await;
     if options.as_hook {
         result.context("the upgrade was applied, but its cleanup failed (set cleanup.onUpgrade=false to skip it)")
     } else {
@@ -204,7 +210,11 @@ async fn clean_holds(
 
 /// Removes what Belay wrote, except what `options` keeps, and reports the changed objects. Repeats the pass over surges
 /// and pods until one finds nothing, at most [`PASSES`] times. Fails after a pass that records a rejected write.
-async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
+async fn clean(
+    client: &Client,
+    options: &Options<'_>,
+    abandoned: &AbandonedClaims,
+) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
 
     // Undo the consolidation first, because its taint keeps new pods off a node. A failure here does not stop the pod
@@ -218,7 +228,7 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     let mut report = Report::new(false, undone);
 
     for _ in 0..PASSES {
-        let full_pass = FullPass::run(client, Some(&rate), options.keep).await?;
+        let full_pass = FullPass::run(client, Some(&rate), options.keep, abandoned).await?;
         let is_finished = full_pass.found() == 0;
         report.add(full_pass.surges.objects);
         report.add(full_pass.pods.objects);
@@ -228,8 +238,10 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
             // drain continues, so passes that included them might never find nothing.
             let holds = clean_holds(client, Some(&rate), options).await?;
             report.add(holds.objects);
-            let nodes = drains::pass(client, options.keep, false).await?;
-            report.add(nodes);
+            let nodes = drains::pass(client, options.keep, abandoned, false).await?;
+            report.add(nodes.objects);
+            report.skip(full_pass.pods.skipped);
+            report.skip(nodes.skipped);
 
             (options.report)(&report)?;
             return undo_result;
@@ -264,6 +276,7 @@ impl FullPass {
         client: &Client,
         rate: Option<&TokenBucket>,
         keep: Keep<'_>,
+        abandoned: &AbandonedClaims,
     ) -> anyhow::Result<Self> {
         let keeps_all_surges = keep.handovers && keep.scope.is_empty();
         let surges = if keeps_all_surges {
@@ -271,7 +284,7 @@ impl FullPass {
         } else {
             surges::pass(client, rate, keep).await?
         };
-        let pods = pods::pass(client, rate, keep).await?;
+        let pods = pods::pass(client, rate, keep, abandoned).await?;
         Ok(Self { surges, pods })
     }
 
@@ -287,6 +300,8 @@ struct Pass {
     found: usize,
     /// Objects that were cleaned up, or would be in a dry run.
     objects: Vec<Cleaned>,
+    /// Objects that a live `belay drain` uses.
+    skipped: Vec<Cleaned>,
     /// The error messages of writes that the API server rejected.
     rejected: Vec<String>,
 }
@@ -315,6 +330,7 @@ impl Pass {
     fn add(&mut self, other: Self) {
         self.found += other.found;
         self.objects.extend(other.objects);
+        self.skipped.extend(other.skipped);
         self.rejected.extend(other.rejected);
     }
 }

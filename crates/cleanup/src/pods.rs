@@ -10,11 +10,13 @@ use belay_cluster::rate::TokenBucket;
 use belay_decide::busy::hints;
 use belay_decide::hold::is_in_scope;
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
+use belay_drain::{AbandonedClaims, LiveRuns};
 use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
 
+use super::drains::{self, DrainedPod};
 use super::lists::select_metadata;
 use super::report::Cleaned;
 use super::{Keep, Pass, pre_pulls, read_error};
@@ -65,25 +67,41 @@ impl Remedy {
     }
 }
 
-/// Makes one attempt to clean up each pod that needs it, except for what `keep` covers. If `rate` is `None`, only lists
-/// these pods.
+/// Makes one attempt to clean up each pod that needs it, except for what `keep` covers and the pods of a live drain.
+/// If `rate` is `None`, only lists these pods.
 pub(super) async fn pass(
     client: &Client,
     rate: Option<&TokenBucket>,
     keep: Keep<'_>,
+    abandoned: &AbandonedClaims,
 ) -> anyhow::Result<Pass> {
     let api = Api::<Pod>::all(client.clone());
     let select = |pod: &ObjectMeta| {
         let remedy = Remedy::for_pod(pod, keep)?;
-        Some((object_ref(pod), remedy))
+        Some((object_ref(pod), remedy, DrainedPod::read(pod)))
     };
     let pods = select_metadata(&api, "pods", select)
         .await
         .map_err(read_error)?;
 
+    // A run claims a node before it writes to a pod, so the nodes must be listed after the pods.
+    let has_drained_pod = pods.iter().any(|(_, _, drained)| drained.is_some());
+    let live = if has_drained_pod && !keep.drains {
+        drains::live_runs(client, abandoned).await?
+    } else {
+        LiveRuns::default()
+    };
+
     let mut pass = Pass::default();
-    for (object, remedy) in pods {
+    for (object, remedy, drained) in pods {
         let cleaned = Cleaned::new("Pod", &object, remedy.keys());
+        if let Some(drained) = drained
+            && drained.is_in_use(client, &object, &live).await?
+        {
+            pass.skipped.push(cleaned);
+            continue;
+        }
+
         let result = match rate {
             None => Ok(()),
             Some(rate) => {

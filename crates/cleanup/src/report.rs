@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use belay_report::page::{HumanReadable, Page};
 
-/// An object that was cleaned up, or would be in a dry run.
+/// An object that needed a cleanup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Cleaned {
@@ -58,6 +58,9 @@ pub struct Report {
     /// Number of workloads and autoscalers with a surge.
     surges: usize,
     objects: Vec<Cleaned>,
+    /// The nodes and pods that were not modified, because a running `belay drain` uses them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<Cleaned>,
 }
 
 impl Report {
@@ -67,6 +70,7 @@ impl Report {
             pods: 0,
             surges: 0,
             objects: Vec::new(),
+            skipped: Vec::new(),
         };
         report.add(objects);
         report
@@ -82,6 +86,10 @@ impl Report {
             }
             self.objects.push(object);
         }
+    }
+
+    pub(super) fn skip(&mut self, objects: Vec<Cleaned>) {
+        self.skipped.extend(objects);
     }
 
     /// Returns a one-line summary.
@@ -122,6 +130,16 @@ impl HumanReadable for Report {
                 object.keys.join(", ")
             };
             page.line(0, &format!("{object}: {change}"));
+        }
+
+        for object in &self.skipped {
+            page.line(0, &format!("{object}: skipped"));
+        }
+        if !self.skipped.is_empty() {
+            page.line(
+                0,
+                "A running `belay drain` uses the skipped objects. To clean them up, stop it and repeat this command.",
+            );
         }
 
         page.line(0, &self.summary());

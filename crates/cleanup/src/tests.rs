@@ -1,13 +1,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use belay_decide::handover::marks::HELD_LABEL;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use kube::api::ObjectMeta;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::pods::{cleanup_changes, pass};
+use super::pods::cleanup_changes;
 use super::*;
 use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
 
@@ -64,6 +65,11 @@ fn patches(api: &ApiServer) -> Vec<RecordedRequest> {
 
 fn rate() -> TokenBucket {
     TokenBucket::new(1000)
+}
+
+/// Makes one pass over the pods, and treats every claim as live.
+async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Pass> {
+    pods::pass(client, rate, keep, &AbandonedClaims::default()).await
 }
 
 #[tokio::test]
@@ -178,7 +184,7 @@ async fn failed_pod_patch_does_not_stop_pass() {
 async fn node_that_is_deleted_during_the_cleanup_is_skipped() {
     let node = |name: &str| {
         json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
-            "metadata": {"name": name, "annotations": {"belay.dev/drain": "{}"}}})
+            "metadata": {"name": name, "annotations": {"belay.dev/drain-progress": "{}"}}})
     };
     let api = cluster(move |request| match request.method_and_path.as_str() {
         "GET /api/v1/nodes" => Some(list(&[node("deleted"), node("remaining")], "")),
@@ -187,12 +193,61 @@ async fn node_that_is_deleted_during_the_cleanup_is_skipped() {
     })
     .await;
 
-    let cleaned = drains::pass(&api.client, Keep::default(), false)
-        .await
-        .unwrap();
+    let nodes = drains::pass(
+        &api.client,
+        Keep::default(),
+        &AbandonedClaims::default(),
+        false,
+    )
+    .await
+    .unwrap();
 
-    let names: Vec<_> = cleaned.iter().map(ToString::to_string).collect();
-    assert_eq!(names, ["Node remaining"]);
+    assert_eq!(names(&nodes.objects), ["Node remaining"]);
+}
+
+fn names(objects: &[Cleaned]) -> Vec<String> {
+    objects.iter().map(ToString::to_string).collect()
+}
+
+#[tokio::test]
+async fn only_the_pods_of_a_live_drain_are_skipped() {
+    let labeled = |name: &str, key: &str, value: &str| {
+        let mut pod = pod(name, false);
+        pod["metadata"]["labels"][key] = json!(value);
+        pod
+    };
+    let pods = [
+        labeled("belay-pre-pull-1", PRE_PULL_LABEL, "live"),
+        labeled("belay-pre-pull-2", PRE_PULL_LABEL, "crashed"),
+        labeled("on-n1", HELD_LABEL, "drain"),
+        labeled("on-n2", HELD_LABEL, "drain"),
+    ];
+    let claim = r#"{"run":"live","command":"c","renewedAt":"2026-01-01T00:00:00Z"}"#;
+    let node = json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
+        "metadata": {"name": "n1", "annotations": {"belay.dev/drain": claim}}});
+    let api = cluster(move |request| match request.method_and_path.as_str() {
+        "GET /api/v1/pods" => Some(list(&pods, "")),
+        "GET /api/v1/nodes" => Some(list(std::slice::from_ref(&node), "")),
+        line => {
+            let node = line.strip_prefix("GET /api/v1/namespaces/ci/pods/on-")?;
+            Some(Reply::Json(
+                json!({"apiVersion": "v1", "kind": "Pod", "metadata": {},
+                "spec": {"containers": [], "nodeName": node}}),
+            ))
+        }
+    })
+    .await;
+
+    let result = pass(&api.client, None, Keep::default()).await.unwrap();
+
+    assert_eq!(
+        names(&result.skipped),
+        ["Pod ci/belay-pre-pull-1", "Pod ci/on-n1"]
+    );
+    assert_eq!(
+        names(&result.objects),
+        ["Pod ci/belay-pre-pull-2", "Pod ci/on-n2"]
+    );
 }
 
 #[tokio::test]

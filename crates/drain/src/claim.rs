@@ -33,7 +33,7 @@ pub(crate) struct Claim {
     pub(crate) run: String,
     /// The digest of the command. It must differ from [`old_digest`]: version 0.4.0 skips the nodes before a claim that
     /// it recognizes, but the nodes no longer start in alphabetical order.
-    command: String,
+    pub(crate) command: String,
     renewed_at: Timestamp,
     /// The node is finished or queued.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

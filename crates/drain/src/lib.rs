@@ -9,6 +9,7 @@ mod claim;
 mod command;
 mod consent;
 mod event;
+mod live_runs;
 mod live_view;
 mod machine;
 mod node;
@@ -36,6 +37,7 @@ mod waits;
 mod watches;
 
 pub use self::consent::AcceptFlags;
+pub use self::live_runs::{AbandonedClaims, LiveRuns};
 pub use self::node::{has_left, leftovers};
 pub use self::options::Options;
 pub use self::proposal::{Mode, Proposal};

@@ -125,6 +125,44 @@ fn second_run_does_not_overlap_the_command_of_a_killed_run() {
 }
 
 #[test]
+fn cleanup_does_not_overlap_a_live_run() {
+    // The cleanup affects every namespace.
+    test_alone("live-cleanup", async |ns: &Namespace| {
+        let (crash, gate, run) = Crash::prepare(ns).await?;
+        let Crash {
+            scene, finished, ..
+        } = &crash;
+        let _leases = renew_leases(ns, std::slice::from_ref(&scene.node));
+
+        let cluster = ns.cluster();
+        let output = cluster
+            .tool(&cluster.belay_binary().await?, ["cleanup"])
+            .env("KUBECONFIG", &scene.operator.kubeconfig)
+            .ok()
+            .await?;
+
+        let skipped = [
+            format!("Node {finished}"),
+            format!("Node {}", scene.node),
+            format!("Pod {}/{}", ns.name(), scene.pod.name),
+        ];
+        for object in skipped {
+            ensure!(output.contains(&format!("{object}: skipped")), "{output}");
+        }
+        ensure!(output.contains("0 pods cleaned"), "{output}");
+        ensure!(
+            ensure_node_unmarked(ns, finished).await.is_err(),
+            "the cleanup removed the progress"
+        );
+
+        gate.open();
+        run.exits_with(0).await?;
+        ensure!(run.events("Detached").len() == 1, "{run}");
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
 fn cleanup_reverts_the_drain_after_sigkill() {
     // The cleanup affects every namespace.
     test_alone("cleanup", async |ns: &Namespace| {

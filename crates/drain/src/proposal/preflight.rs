@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use belay_cluster::clock::Clock;
 use belay_cluster::watch::discovery::Documents;
 use belay_forecast::{WorkloadId, duration};
@@ -15,7 +15,7 @@ use crate::command::Locks;
 use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::reporter::Reporter;
-use crate::{api, claim, command, permissions, planning};
+use crate::{api, claim, command, live_runs, permissions, planning};
 
 /// How often a run checks whether the command of an earlier run has exited.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -139,7 +139,7 @@ impl Proposal {
         Ok(false)
     }
 
-    /// Fails if a claim on a selected node changes, because only an active run renews its claims.
+    /// Fails if an active run has claimed a selected node.
     async fn check_claims_are_abandoned(
         &self,
         client: &Client,
@@ -151,17 +151,9 @@ impl Proposal {
             reporter.emit(&event);
         }
 
-        let started = Instant::now();
-        while !self.claims.is_empty() && started.elapsed() < claim::ABANDONED_AFTER {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            for (name, before) in &self.claims {
-                let node = api::get_node(client, name)
-                    .await
-                    .context("cannot read the cluster")?;
-                let current = node.and_then(|node| claim::Claim::read(&node.metadata));
-                ensure!(current.as_ref() == Some(before), claim::taken(name));
-            }
-        }
+        let read = async |node: &str| live_runs::read_claim(client, node).await;
+        let reject = |node: &str| Err(anyhow!(claim::taken(node)));
+        live_runs::watch_claims(self.claims.clone(), read, reject).await?;
         Ok(())
     }
 }
