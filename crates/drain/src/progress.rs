@@ -74,7 +74,13 @@ pub(crate) struct Series {
     /// The workloads that the run is moving, or that have not recovered from that yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) awaited: BTreeMap<WorkloadId, Recovery>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) closed_at_start: ClosedBudgets,
 }
+
+/// For each workload of `--override-budget`, the budgets that could never open at the start of the first attempt with that
+/// flag. No attempt overrides another budget.
+pub(crate) type ClosedBudgets = BTreeMap<WorkloadId, BTreeSet<String>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

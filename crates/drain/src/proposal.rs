@@ -21,7 +21,7 @@ use crate::claim::{self, Claim, Claims};
 use crate::consent::{self, outlasts_run};
 use crate::node::Node;
 use crate::options::Options;
-use crate::progress::{self, EarlierRun, Record, Step};
+use crate::progress::{self, ClosedBudgets, EarlierRun, Record, Step};
 
 /// How the user consents to a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,7 @@ pub struct Proposal {
     pub(crate) finished: Vec<String>,
     /// The nodes that `--skip-blocked` leaves as they are, each with the cause and its remedy.
     pub(crate) blocked: BTreeMap<String, String>,
+    pub(crate) closed_at_start: ClosedBudgets,
     /// What `--override-budget` would do for the workloads that block the run, in sentences.
     override_hints: Vec<String>,
     /// All nodes before the run, by name.
@@ -130,9 +131,16 @@ impl Proposal {
             None => None,
         };
 
-        let plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
+        let mut plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
         ensure!(!plan.nodes.is_empty(), "no node is selected");
-        options.query.closed_at_start = Some(plan.forecast.handovers.overrides.closed.clone());
+
+        let closed_at_start = overrides::closed_at_start(&plan, &options.consent, earlier.as_ref());
+        let overridable: BTreeSet<String> = closed_at_start.values().flatten().cloned().collect();
+        let closed_later = &plan.forecast.handovers.overrides.closed - &overridable;
+        options.query.closed_at_start = Some(overridable);
+        if !closed_later.is_empty() {
+            plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
+        }
 
         let finished = match (&earlier, resumable_exec) {
             (Some(earlier), _) => plan
@@ -166,6 +174,7 @@ impl Proposal {
             ),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: BTreeMap::new(),
+            closed_at_start,
             override_hints: Vec::new(),
             options,
             plan,
@@ -176,7 +185,7 @@ impl Proposal {
 
         Box::pin(proposal.omit_nodes(forecast)).await?;
         proposal.check_names(cron_jobs)?;
-        proposal.warn_about_open_budgets();
+        proposal.warn_about_open_budgets(&closed_later);
         if let Err(error) = Box::pin(proposal.find_override_hints(forecast)).await {
             let warning = format!("cannot check whether --override-budget would help: {error:#}");
             proposal.plan.warnings.push(warning);

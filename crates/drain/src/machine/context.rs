@@ -126,6 +126,8 @@ fn series(proposal: &Proposal, run_id: &str) -> Series {
         },
     };
 
+    series.closed_at_start.clone_from(&proposal.closed_at_start);
+
     let schedule = &proposal.plan.forecast.schedule;
     let selects_control_plane = !schedule.control_plane_nodes.is_empty();
     if selects_control_plane && series.control_plane.is_empty() {

@@ -1,5 +1,7 @@
 //! Explains `--override-budget` before a run: what it does, why it is refused, and where it would help.
 
+use std::collections::BTreeSet;
+
 use belay_core::shell;
 use belay_core::wording::list_at_most;
 use belay_forecast::{Finding, FindingReason, NodeSelection, Severity, WorkloadId};
@@ -7,9 +9,32 @@ use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 
 use super::Proposal;
 use crate::consent::{self, AcceptFlags};
+use crate::progress::{ClosedBudgets, EarlierRun};
 
 /// For how many workloads a refusal describes the flag.
 const MAX_HINTS: usize = 3;
+
+/// Returns the budgets that an `earlier` attempt has recorded, and the closed ones of each workload that is new in the flag.
+pub(super) fn closed_at_start(
+    plan: &DrainPlan,
+    consent: &AcceptFlags,
+    earlier: Option<&EarlierRun>,
+) -> ClosedBudgets {
+    let overrides = &plan.forecast.handovers.overrides;
+    let mut recorded = match earlier {
+        Some(earlier) => earlier.series.closed_at_start.clone(),
+        None => ClosedBudgets::new(),
+    };
+
+    for workload in &plan.workloads {
+        if consent.overrides(workload) && !recorded.contains_key(workload) {
+            let budgets = overrides.budgets.get(workload);
+            let closed = budgets.map(|budgets| budgets & &overrides.closed);
+            recorded.insert(workload.clone(), closed.unwrap_or_default());
+        }
+    }
+    recorded
+}
 
 impl Proposal {
     /// Returns one sentence for each workload whose pods the run may delete.
@@ -42,15 +67,23 @@ impl Proposal {
         ))
     }
 
-    /// Warns about each workload for which the flag has no effect.
-    pub(super) fn warn_about_open_budgets(&mut self) {
+    /// Warns about each workload for which the flag has no effect, and about the budgets that closed after an earlier
+    /// attempt had started.
+    pub(super) fn warn_about_open_budgets(&mut self, closed_later: &BTreeSet<String>) {
+        for budget in closed_later {
+            self.plan.warnings.push(format!(
+                "PodDisruptionBudget {budget} started to deny every eviction after the first attempt began, so \
+                 --override-budget does not apply to it; to override it, drain the node of its pod in a separate run"
+            ));
+        }
+
         let overrides = &self.plan.forecast.handovers.overrides;
         for workload in &self.plan.workloads {
             let has_effect = overrides.budgets.contains_key(workload)
                 || overrides.refused.contains_key(workload);
             if self.options.consent.overrides(workload) && !has_effect {
                 self.plan.warnings.push(format!(
-                    "no budget of {workload} is known to deny every eviction, so --override-budget only accepts its restart"
+                    "no budget of {workload} was known to deny every eviction at the start, so --override-budget only accepts its restart"
                 ));
             }
         }

@@ -169,3 +169,48 @@ fn budget_that_can_open_is_respected() {
         },
     ]);
 }
+
+#[test]
+fn later_attempt_overrides_only_a_budget_that_was_closed_when_the_flag_was_added() {
+    let without_flag = || Flags::named(&["n1", "n2"]).exec(SLEEP);
+    let with_flag = || without_flag().override_budget("shop/db");
+    let closes = || {
+        Fault::CloseBudget {
+            workload: "db",
+            seconds: FOREVER,
+        }
+        .at("--exec starts for n1")
+    };
+
+    check(&[
+        Case {
+            name: "it closed during the first attempt",
+            workloads: vec![members(&["n2", "n3"], 1)],
+            flags: with_flag(),
+            incidents: vec![closes()],
+            exit_codes: &[5, 4],
+            lines: &["exit with 4*BudgetAllowsNone"],
+            absent: &[DELETED],
+            ..Case::default()
+        },
+        Case {
+            name: "it was closed before the first attempt",
+            workloads: vec![members(&["n2", "n3"], 2)],
+            flags: with_flag(),
+            incidents: vec![Fault::FailCommand("n1").at_setup()],
+            exit_codes: &[5, 0],
+            lines: &["attempt 2", DELETED],
+            ..Case::default()
+        },
+        Case {
+            name: "the user adds the flag after it closed",
+            workloads: vec![members(&["n2", "n3"], 1)],
+            flags: without_flag(),
+            incidents: vec![closes()],
+            reruns: vec![with_flag()],
+            exit_codes: &[5, 0],
+            lines: &["attempt 2", DELETED],
+            ..Case::default()
+        },
+    ]);
+}
