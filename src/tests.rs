@@ -4,6 +4,8 @@ mod agreement;
 mod docs;
 mod keys;
 mod layers;
+#[cfg(unix)]
+mod nightly;
 #[cfg(target_os = "linux")]
 mod packaging;
 mod sources;

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Reboots the nodes that need it. No node starts after 05:00, or during a critical alert.
 # Needs label-reboots.sh, reboot.sh and no-alerts.sh in its directory. Further arguments are flags for `belay drain`.
-# If NOTIFY_URL is set, posts {"text": "RESULT AND SUMMARY"} to it after every run.
+# If NOTIFY_URL is set, posts {"text": "RESULT AND SUMMARY"} to it after every run, except with --dry-run.
 set -eu
 
 case ${1:-} in
@@ -14,6 +14,13 @@ esac
 export PROMETHEUS_URL="$1"
 shift
 cd "$(dirname "$0")"
+
+is_dry_run=false
+for flag in "$@"; do
+  case $flag in
+    --dry-run | --dry-run=client | --dry-run=server) is_dry_run=true ;;
+  esac
+done
 
 # Runs a command, and forwards a signal to it. Otherwise Belay would continue to reboot nodes after this script is stopped.
 run_stoppable() {
@@ -38,12 +45,6 @@ may_start_node='
   ./no-alerts.sh "$PROMETHEUS_URL"'
 
 reboot_nodes() {
-  # The lock remains after a failure. Otherwise a bad update would break one more node every night.
-  if ! mkdir nightly.lock; then
-    echo "an earlier run failed or is still running; check the nodes, and then remove $PWD/nightly.lock"
-    return 1
-  fi
-
   run_stoppable ./label-reboots.sh || return
   nodes=$(kubectl get nodes --selector reboot-required=true --output name) || return
 
@@ -51,9 +52,18 @@ reboot_nodes() {
     echo "No node needs a reboot."
   else
     run_stoppable belay drain --selector reboot-required=true --yes --exec ./reboot.sh \
-      --until "$may_start_node" "$@" || return
+      --until "$may_start_node" "$@"
+  fi
+}
+
+reboot_nodes_with_lock() {
+  # The lock remains after a failure. Otherwise a bad update would break one more node every night.
+  if ! mkdir nightly.lock; then
+    echo "an earlier run failed or is still running; check the nodes, and then remove $PWD/nightly.lock"
+    return 1
   fi
 
+  reboot_nodes "$@" || return
   rmdir nightly.lock
 }
 
@@ -65,9 +75,14 @@ notify() {
       --header 'Content-Type: application/json' --data-binary @- --url "$NOTIFY_URL"
 }
 
+if "$is_dry_run"; then
+  reboot_nodes "$@" || exit
+  exit 0
+fi
+
 log=$(mktemp "$PWD/nightly-$(date +%F)-XXXXXX.log")
 status=0
-reboot_nodes "$@" > "$log" 2>&1 || status=$?
+reboot_nodes_with_lock "$@" > "$log" 2>&1 || status=$?
 cat "$log"
 
 if [ "$status" -eq 0 ]; then
