@@ -66,9 +66,41 @@ pub(crate) fn argument(workload: &WorkloadId) -> &str {
     }
 }
 
+/// Returns a flag with a workload's name, for a shell. Whoever can create a pod chooses the name of its owner, and no
+/// quoting is safe in every shell. So a name that is not plain is replaced by an instruction.
+pub(crate) fn named_flag(flag: &str, name: &str) -> String {
+    if shell::is_plain(name) {
+        format!("{flag} {name}")
+    } else {
+        format!("{flag} NAMESPACE/NAME (insert the name, quoted for your shell)")
+    }
+}
+
+/// Returns the result of [`flags`], for a shell.
+pub(crate) fn command_line(arguments: &[String]) -> String {
+    let mut parts = Vec::new();
+    let mut instruction = None;
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        if argument != "--accept" {
+            parts.push(argument.clone());
+        } else if let Some(name) = arguments.next() {
+            let flag = named_flag(argument, name);
+            if shell::is_plain(name) {
+                parts.push(flag);
+            } else {
+                instruction = Some(flag);
+            }
+        }
+    }
+
+    parts.extend(instruction);
+    parts.join(" ")
+}
+
 /// Returns the flag that accepts a workload, for a shell.
 pub(crate) fn accept_flag(workload: &WorkloadId) -> String {
-    format!("--accept {}", shell::word(argument(workload)))
+    named_flag("--accept", argument(workload))
 }
 
 /// Returns the flags that accept these workloads, for a shell.
@@ -89,7 +121,7 @@ pub(crate) fn describe_job(job: &WorkloadId) -> String {
 pub(crate) fn interrupting_flag(job: &WorkloadId) -> String {
     match cron_job_of(job) {
         _ if job.kind() == "Pod" => "--force".to_owned(),
-        Some(cron_job) => format!("--accept {}", shell::word(&cron_job)),
+        Some(cron_job) => named_flag("--accept", &cron_job),
         None => accept_flag(job),
     }
 }

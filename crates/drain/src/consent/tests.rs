@@ -132,7 +132,10 @@ fn printed_flags_are_the_narrowest() {
     let bare = finding("Pod/shop/debug", UnmanagedPod, Course::Other);
     let hostile = finding("Thing/shop/x$(touch a)", BudgetAllowsNone, Course::Other);
     let table: [(&[&Finding], &str); _] = [
-        (&[&hostile], "--accept 'shop/x$(touch a)'"),
+        (
+            &[&hostile, &quorum, &cache],
+            "--accept restarts --accept shop/db --accept NAMESPACE/NAME (insert the name, quoted for your shell)",
+        ),
         (&[&restart, &cache], "--accept restarts"),
         (&[&restart, &quorum], "--accept shop/db"),
         (
@@ -146,7 +149,7 @@ fn printed_flags_are_the_narrowest() {
         (&[&etcd], "--accept ControlPlane/etcd"),
     ];
     for (findings, expected) in table {
-        assert_eq!(shell::words(&flags(findings)), expected);
+        assert_eq!(command_line(&flags(findings)), expected);
     }
 }
 

@@ -15,6 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::context::Context;
 use super::pause::{Flow, Pause};
 use super::requests::{Freshness, RETRY_INTERVAL, Subject};
+use crate::consent;
 use crate::event::EventKind;
 use crate::pod::{Pod, name_of};
 use crate::protocol::{ErrorKind, Request, RequestError};
@@ -47,9 +48,9 @@ struct Handover {
 /// Explains how to continue without the handover of a Deployment.
 pub(super) fn advice(workload: &WorkloadId) -> String {
     format!(
-        "To evict the pod without a handover, add --skip-handover {} (or set \
+        "To evict the pod without a handover, add {} (or set \
          belay.dev/handover: \"Off\"), and accept its downtime at the prompt or with --accept restarts",
-        belay_core::shell::word(workload.path())
+        consent::named_flag("--skip-handover", workload.path())
     )
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::shell;
 use belay_core::wording::list_at_most;
 use belay_decide::order::recheck::{Acceptance, Concern, Reaction};
 use belay_forecast::{
@@ -301,7 +300,10 @@ impl Recheck {
         let advice = if first.severity == Severity::Blocked {
             format!("To see the fix, run `belay forecast {node} --evictor belay`")
         } else {
-            format!("To accept that, add {}", shell::words(&consent::flags(all)))
+            format!(
+                "To accept that, add {}",
+                consent::command_line(&consent::flags(all))
+            )
         };
         format!(
             "the forecast before node {node} has a new finding: {}. {message} {advice}",

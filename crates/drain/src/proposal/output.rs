@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use belay_core::shell;
 use belay_core::wording::{counted, list_at_most};
 use belay_forecast::{
     Course, Finding, FindingReason, Forecast, PlannedHandover, Severity, WorkloadId, duration,
@@ -98,7 +97,7 @@ impl Proposal {
         let arguments = consent::flags(&findings);
         lines.push(format!(
             "Fix the findings, or accept them by adding: {}",
-            shell::words(&arguments)
+            consent::command_line(&arguments)
         ));
 
         let event = Event::new(EventKind::Refused, None).with(lines.join(" "));

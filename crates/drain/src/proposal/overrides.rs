@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use belay_core::shell;
 use belay_core::wording::list_at_most;
 use belay_forecast::{Finding, FindingReason, NodeSelection, Severity, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
@@ -158,9 +157,9 @@ fn hint(plan: &DrainPlan, consent: &AcceptFlags, workload: &WorkloadId) -> Optio
         format!(" That flag does not accept {}.", consent::list(&remaining))
     };
 
-    let name = shell::word(consent::argument(workload));
+    let flag = consent::named_flag("--override-budget", consent::argument(workload));
     Some(format!(
-        "As a last resort, --override-budget {name} deletes its pods despite PodDisruptionBudget {budgets}. The workload \
+        "As a last resort, {flag} deletes its pods despite PodDisruptionBudget {budgets}. The workload \
          {outage}.{further_harm}"
     ))
 }

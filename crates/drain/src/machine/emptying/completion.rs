@@ -8,6 +8,7 @@ use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
 
 use super::evictable;
+use crate::consent;
 use crate::event::WaitMessage;
 use crate::machine::context::Context;
 use crate::machine::departures::is_outage_accepted;
@@ -167,10 +168,11 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
             .active_pods(workload)
             .any(|other| other.is_ready() && !other.is_on(&plan.node));
         if cx.has_exec() && !has_sibling && !is_outage_accepted(cx, plan, pod) {
-            let path = belay_core::shell::word(workload.path());
+            let skip = consent::named_flag("--skip-handover", workload.path());
+            let accept = consent::accept_flag(workload);
             return Err(Pause::waiting(format!(
                 "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready \
-                 pod. Remove the toleration, or accept the outage with --skip-handover {path} --accept {path}",
+                 pod. Remove the toleration, or accept the outage with {skip} {accept}",
                 pod.name()
             )));
         }
