@@ -152,7 +152,11 @@ pub struct PersistentVolumeSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub cinder: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
+    pub fc: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub gce_persistent_disk: Option<OpaqueVolumeSource>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub iscsi: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub vsphere_volume: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -165,12 +169,17 @@ pub struct PersistentVolumeSpec {
 }
 
 impl PersistentVolumeSpec {
-    /// Returns whether the volume is a cloud's disk that was created without CSI.
+    /// Returns whether the volume is a disk that Kubernetes attaches to a node, and that was created without CSI.
+    ///
+    /// The plugins for iSCSI and Fibre Channel are attachable like those of cloud disks (`pkg/volume/iscsi/attacher.go`,
+    /// `pkg/volume/fc/attacher.go`). `IsMultiAttachAllowed` in `pkg/volume/util/util.go` therefore applies to them.
     pub fn is_in_tree_disk(&self) -> bool {
         self.aws_elastic_block_store.is_some()
             || self.azure_disk.is_some()
             || self.cinder.is_some()
+            || self.fc.is_some()
             || self.gce_persistent_disk.is_some()
+            || self.iscsi.is_some()
             || self.vsphere_volume.is_some()
     }
 

@@ -119,6 +119,18 @@ fn attached_disk_serves_one_node() {
             ..Case::default()
         },
         Case {
+            name: "an iSCSI volume",
+            objects: guarded(volume("ReadWriteOnce", &json!({"iscsi": {"lun": 0}}))),
+            expected: &[BudgetUsedByPendingPods],
+            ..Case::default()
+        },
+        Case {
+            name: "a Fibre Channel volume",
+            objects: guarded(volume("ReadWriteOnce", &json!({"fc": {"lun": 0}}))),
+            expected: &[BudgetUsedByPendingPods],
+            ..Case::default()
+        },
+        Case {
             name: "belay drain cannot help",
             objects: guarded(exclusive()),
             client: "belay",
