@@ -50,6 +50,8 @@ pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
         let options = PlanOptions {
             search,
             node_pools,
+            // The result of this search is compared with Karpenter's.
+            splits_shared_disks: search == Search::Prefixes,
             ..PlanOptions::default()
         };
         serde_json::to_value(plan(&cluster, &options, &mut || true)).expect("a plan is JSON")

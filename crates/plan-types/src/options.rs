@@ -32,6 +32,9 @@ pub struct PlanOptions {
     pub is_executed: bool,
     /// Whether [`Search::Prefixes`] runs as one strategy of the full search, and not as the model of Karpenter.
     pub is_part_of_full_search: bool,
+    /// Whether pods that share a disk can move to different nodes, where one of them never starts. Only for a prediction
+    /// of Karpenter, whose steps are neither recommended nor executed.
+    pub splits_shared_disks: bool,
     /// Whether replacement nodes are disallowed.
     pub only_deletes: bool,
     /// The lane to search first, because the previous search timed out.

@@ -11,16 +11,17 @@ use super::NodeResults;
 use super::run::TargetSearch;
 use crate::blockers::{Blocker, Blockers, Fix, NodePartition, remaining};
 use crate::budget::{BudgetQuery, Horizon, UNDERUTILIZED};
-use crate::candidate::{Candidate, is_worker, pool_kind};
+use crate::candidate::{Candidate, is_worker, movable_pods, pool_kind};
 use crate::context::PlanContext;
 use crate::lanes;
 
 const NAME: &str = "Karpenter";
 
-/// Returns the options of Karpenter's search, which knows nothing of Belay's settings.
+/// Returns the options of Karpenter's search, which knows nothing of Belay's settings or of shared disks.
 fn karpenter_options() -> PlanOptions {
     PlanOptions {
         search: Search::Prefixes,
+        splits_shared_disks: true,
         ..PlanOptions::default()
     }
 }
@@ -74,7 +75,8 @@ pub(super) fn verdicts(
             !options.node_pools.is_empty() && is_removed_by_karpenter(results, name);
         let is_kept_only_by_belay = is_kept_by_filter
             || why.fix == Some(Fix::LowerMinSavings)
-            || why.is_unknown_to_karpenter();
+            || why.is_unknown_to_karpenter()
+            || (why.reason == Reason::VolumeAffinity && has_shared_disk(cluster, id));
         let node = &cluster.nodes[id];
         if is_kept_only_by_belay {
             removable.push(id);
@@ -107,6 +109,12 @@ pub(super) fn verdicts(
 fn is_karpenter_node(cluster: &Cluster, id: NodeId) -> bool {
     let node = &cluster.nodes[id];
     node.is_managed && is_worker(node) && pool_kind(cluster, node) == Some(PoolKind::NodePool)
+}
+
+fn has_shared_disk(cluster: &Cluster, id: NodeId) -> bool {
+    movable_pods(cluster, &cluster.nodes[id])
+        .filter_map(|pod| cluster.pods[pod].volumes)
+        .any(|index| cluster.volumes.by_pod[index as usize].has_shared_disk())
 }
 
 /// Returns whether Karpenter's search was repeated to its end, and removed the node.

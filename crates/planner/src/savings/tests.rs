@@ -1,4 +1,5 @@
 mod dedicated;
+mod disks;
 mod exhaustive;
 mod node_pool_filter;
 mod operators;

@@ -2,6 +2,7 @@
 
 use belay_plan_types::{Coverage, Destinations, LaneResult, ZoneBudget};
 
+use super::execute::{executing, with_execute_budget};
 use super::*;
 
 /// Creates two nodes with one pod each, so that one node can be removed. The pod on `n1` is smaller.
@@ -301,10 +302,22 @@ fn pods_that_share_a_disk_are_not_separated() {
                 "spec": {"volumeName": "pv", "accessModes": [access_mode]}, "status": {"phase": "Bound"}}))
             .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv"},
                 "spec": {"csi": {"driver": "disk.example.com"}}}));
-        assert_eq!(
-            nodes(&scene.plan(&PlanOptions::default())),
-            expected,
-            "{access_mode} {topology_key:?}"
-        );
+        let scene = with_execute_budget(scene);
+        for search in [Search::Full, Search::Prefixes] {
+            let options = PlanOptions {
+                search,
+                ..executing()
+            };
+            let case = format!("{access_mode} {topology_key:?} {search:?}");
+            assert_eq!(nodes(&scene.plan(&options)), expected, "{case}");
+
+            let validated = validate(
+                &scene.cluster(),
+                &options,
+                &["n1".to_owned()],
+                &ExpectedReplacement::ExistingNodes,
+            );
+            assert_eq!(validated.is_ok(), !expected.is_empty(), "{case}");
+        }
     }
 }

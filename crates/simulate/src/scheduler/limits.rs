@@ -10,6 +10,8 @@ pub struct PlacementLimits {
     pub(crate) search: Search,
     /// See [`PlanOptions::is_executed`].
     pub(crate) is_executed: bool,
+    /// See [`PlanOptions::splits_shared_disks`].
+    pub(crate) splits_shared_disks: bool,
     /// No replacement node is launched.
     pub only_deletes: bool,
 }
@@ -21,6 +23,7 @@ impl From<&PlanOptions> for PlacementLimits {
             isolation: options.isolation,
             search: options.search,
             is_executed: options.is_executed,
+            splits_shared_disks: options.splits_shared_disks,
             only_deletes: options.only_deletes,
         }
     }

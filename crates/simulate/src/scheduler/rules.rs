@@ -2,6 +2,7 @@
 
 use belay_plan_types::Search;
 
+use super::limits::PlacementLimits;
 use crate::model::Cluster;
 
 /// The component whose decisions are simulated.
@@ -16,7 +17,7 @@ pub(super) enum Component {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     pub(super) component: Component,
-    /// The search is Karpenter's own, and must give the same result as Karpenter.
+    /// The search is Karpenter's own, and treats devices and attachment limits as Karpenter does.
     is_karpenter_search: bool,
     assumes_volumes: bool,
     moves_shared_disks: bool,
@@ -31,10 +32,10 @@ impl Rules {
     };
 
     /// Returns the rules for a search for nodes to remove.
-    pub(super) fn for_search(search: Search) -> Self {
+    pub(super) fn for_search(limits: PlacementLimits) -> Self {
         Self {
-            is_karpenter_search: search == Search::Prefixes,
-            moves_shared_disks: search == Search::Prefixes,
+            is_karpenter_search: limits.search == Search::Prefixes,
+            moves_shared_disks: limits.splits_shared_disks,
             ..Self::KUBE_SCHEDULER
         }
     }

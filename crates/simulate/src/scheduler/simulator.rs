@@ -164,7 +164,7 @@ impl<'a> Simulator<'a> {
     /// Restricts where pods can be placed.
     pub fn set_limits(&mut self, limits: PlacementLimits) {
         self.bounds = Bounds::new(self.cluster, limits);
-        self.rules = Rules::for_search(limits.search);
+        self.rules = Rules::for_search(limits);
 
         // Ignore `consolidateAfter`. Otherwise each command would hide the free capacity of its destinations from the
         // next command (kubernetes-sigs/karpenter#3225).
