@@ -201,7 +201,8 @@ fn estimated_prices(cluster: &Cluster, listed: &BTreeSet<&str>) -> Option<Warnin
             style.file_placeholder()
         )
     } else {
-        "Add the prices to the file, with the type and region spelled as in the node labels."
+        "Add the prices to the file, with the type and region spelled as in the node labels. Belay skips a table's \
+         prices that are 0, blank or not for Linux."
             .to_owned()
     };
     let message = format!("{} {fix}", sentences.join(" "));
@@ -221,14 +222,22 @@ fn estimated_prices(cluster: &Cluster, listed: &BTreeSet<&str>) -> Option<Warnin
 
 /// Returns a sentence about the nodes that the price file lacks, if there are any.
 fn describe_missing(cluster: &Cluster, missing: &[&Node]) -> Option<String> {
-    let example = describe_row(cluster, missing.first()?);
+    if missing.is_empty() {
+        return None;
+    }
+
+    let rows: BTreeSet<String> = missing
+        .iter()
+        .map(|node| describe_row(cluster, node))
+        .collect();
+    let examples = abbreviated(&rows.iter().map(String::as_str).collect());
     let count = if missing.len() == workers(cluster).count() {
         "any node".into()
     } else {
         counted(missing.len(), "node")
     };
     Some(format!(
-        "The price file has no price for {count}, such as {example}."
+        "The price file has no price for {count}, such as {examples}."
     ))
 }
 

@@ -61,6 +61,30 @@ async fn input_without_nodes_gets_no_total() {
     assert!(!page.text().contains("0 nodes"), "{}", page.text());
 }
 
+#[tokio::test]
+async fn listed_type_without_a_usable_price_gets_a_warning() {
+    let cluster = root().join("docs/examples/karpenter-cluster.yaml");
+    let directory = belay_testing::TempDir::new();
+    for row in ["0,Linux", ",Linux", "unavailable,Linux", "0.376,Windows"] {
+        let table = format!("instance_type,price,os\nm6i.2xlarge,0.384,Linux\nm6i.xlarge,{row}\n");
+        let prices = directory.write("prices.csv", &table);
+        let command = Command::parse_from([
+            "plan",
+            "--from",
+            cluster.to_str().unwrap(),
+            "--prices",
+            prices.to_str().unwrap(),
+        ]);
+
+        let (report, _) = compute(&command.args).await.unwrap();
+        let warnings = format!("{:?}", report.status.savings.warnings);
+        assert!(
+            warnings.contains("no price for 4 nodes, such as m6i.xlarge ("),
+            "{row}: {warnings}"
+        );
+    }
+}
+
 #[test]
 fn search_flags_override_the_configuration() {
     let text = "consolidation: {search: Prefixes, minSavings: 5%}";

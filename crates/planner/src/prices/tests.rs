@@ -215,6 +215,22 @@ fn file_without_a_price_for_any_node_is_reported() {
 }
 
 #[test]
+fn each_type_without_a_usable_price_is_named() {
+    let other_type = json!({"metadata": {"labels": {INSTANCE_TYPE: "c5.large", ZONE: "us-east-1a"}}});
+    let scene = scene(&json!({})).node("n2", "a", &other_type);
+    let cluster = estimated(&with_table(scene, &[("m5.large", "", "", 0.096)]));
+
+    let messages = messages(&cluster, &[]);
+    for expected in [
+        "c5.large (on-demand, us-east-1a)",
+        "m5.xlarge (on-demand, us-east-1a)",
+        "prices that are 0, blank or not for Linux",
+    ] {
+        assert!(messages.contains(expected), "{expected}: {messages}");
+    }
+}
+
+#[test]
 fn table_without_sizes_gives_a_replacement() {
     for capacity_type in ["", "on-demand"] {
         let rows = [("m5.xlarge", 0.192), ("m5.large", 0.096), ("unknown", 0.01)];
