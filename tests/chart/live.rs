@@ -2,6 +2,7 @@
 //! suites test the binary.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -27,6 +28,17 @@ const WITH_STATUS: &[&str] = &[
     "PodDisruptionBudget",
     "ValidatingAdmissionPolicy",
 ];
+
+/// Like [`world::test`], for a test that installs the chart. Such tests take turns, because the chart refuses a second
+/// Helm release in their shared cluster.
+pub(crate) fn test_with_release(
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
+) {
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    world::test(name, body);
+}
 
 /// Runs Helm on the chart: `helm ACTION belay CHART --namespace NS --no-hooks -f - EXTRA_ARGS`.
 async fn helm(
@@ -253,7 +265,7 @@ async fn check_entries_follow_values(ns: &Namespace, apply_flag: &str) -> anyhow
 
 #[test]
 fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
-    world::test("chart", async |ns: &Namespace| {
+    test_with_release("chart", async |ns: &Namespace| {
         helm(ns, "install", &json!({}), &[]).await?;
         set_ca_bundles(ns).await?;
         wait_for_status(ns).await?;
@@ -358,6 +370,67 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
     });
 }
 
+#[test]
+fn second_release_with_a_controller_is_refused() {
+    test_with_release("chart-second", async |ns: &Namespace| {
+        // Without the CRDs, two Helm releases with different names have no other object in common.
+        let chart = chart::folder().display().to_string();
+        let install = async |release: &str, values: &[&str]| {
+            let arguments = [
+                "install",
+                release,
+                &chart,
+                "--namespace",
+                ns.name(),
+                "--no-hooks",
+                "--set=image.pullPolicy=Never,crds.enabled=false",
+            ];
+            ns.cluster()
+                .helm([&arguments, values].concat())
+                .output()
+                .await
+        };
+        let uninstall = async |release: &str| {
+            let arguments = [
+                "uninstall",
+                release,
+                "--wait",
+                "--no-hooks",
+                "--namespace",
+                ns.name(),
+            ];
+            ns.cluster().helm(arguments).ok().await.map(drop)
+        };
+
+        let first = install("first", &[]).await?;
+        ensure!(first.success(), "{first}");
+
+        let second = install("second", &[]).await?;
+        ensure!(
+            !second.success()
+                && second
+                    .to_string()
+                    .contains("belay-only-one-release-per-cluster"),
+            "{second}"
+        );
+        let created = items(ns, &[NAMESPACED, "-l", "app.kubernetes.io/instance=second"]).await?;
+        ensure!(
+            created.is_empty(),
+            "the refused release created {created:?}"
+        );
+
+        let only_forecast = "--set=evictionHold.enabled=false,forecast.enabled=true";
+        let read_only = install("read-only", &[only_forecast]).await?;
+        ensure!(read_only.success(), "{read_only}");
+        uninstall("read-only").await?;
+
+        uninstall("first").await?;
+        let second = install("second", &[]).await?;
+        ensure!(second.success(), "{second}");
+        uninstall("second").await
+    });
+}
+
 /// The arguments for uninstalling without the cleanup Job, which cannot run here.
 const UNINSTALL: [&str; 4] = ["uninstall", "belay", "--wait", "--no-hooks"];
 
@@ -438,7 +511,7 @@ async fn run_patches(ns: &Namespace, page: &str, release: &str) -> anyhow::Resul
 #[test]
 fn runbook_patches_fail_open_and_upgrades_still_work() {
     const RELEASE: &str = "runbook";
-    world::test("chart-runbook", async |ns: &Namespace| {
+    test_with_release("chart-runbook", async |ns: &Namespace| {
         let values = |policy: &str| {
             json!({
                 "fullnameOverride": RELEASE,

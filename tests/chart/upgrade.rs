@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use crate::chart::{self, Objects};
+use crate::live::test_with_release;
 use crate::program;
 
 /// The namespace that the earlier manifest was rendered for.
@@ -192,7 +193,7 @@ fn upgrade_restarts_pods_only_if_configuration_changed() {
     };
     let current_config = config(&render_current());
     let config_changed = config(&Objects::new(chart::parse(&manifest()))) != current_config;
-    world::test("chart-earlier", async |ns: &Namespace| {
+    test_with_release("chart-earlier", async |ns: &Namespace| {
         let cluster = ns.cluster();
         let earlier = cluster.control_plane().work_dir().join("earlier-chart");
         earlier_chart(&earlier)?;

@@ -1,4 +1,4 @@
-{{/* Names and labels. Every name is derived from belay.fullname, so that references between objects always match. */}}
+{{/* Names and labels. Names are derived from belay.fullname, so that references between objects always match. */}}
 
 {{- define "belay.name" -}}
 {{- .Values.nameOverride | default .Chart.Name | trunc 63 | trimSuffix "-" -}}

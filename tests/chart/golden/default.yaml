@@ -253,6 +253,19 @@ rules:
     resources: [pods]
     verbs: [patch]
 ---
+# Source: belay/templates/one-release.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: belay-only-one-release-per-cluster
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.7.0
+---
 # Source: belay/templates/user-roles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
