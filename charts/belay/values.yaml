@@ -76,7 +76,8 @@ evictionHold:
   # How long to keep a completed EvictionHold before deleting it.
   historyTTL: 1h
   # Namespaces in which Belay holds no evictions and sets no busy hints or deletion costs. The API server does not call
-  # Belay for them. The release namespace and `kube-system` are always excluded.
+  # Belay for them. The release namespace and `kube-system` are always excluded. In `Execute` mode, the pods of the other
+  # listed namespaces keep their nodes.
   excludedNamespaces: []
   # Users whose evictions are always allowed, such as `system:serviceaccount:argo-rollouts:argo-rollouts`. A trailing
   # `*` matches a prefix.

@@ -14,7 +14,7 @@ use belay_api::ConsolidationPlanStatus;
 use belay_api::execution::{Execution, RefusedNodePool};
 use belay_core::api_versions::BELAY_V1ALPHA1;
 use belay_inspect::input::Input;
-use belay_plan_types::{Plan, Savings};
+use belay_plan_types::{Plan, PlanOptions, Savings};
 use belay_planner::{plan, savings};
 use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
@@ -25,6 +25,7 @@ use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};
 use args::PlanFormat;
+use configuration::PlanConfiguration;
 
 pub(super) use args::PlanArgs;
 
@@ -117,7 +118,7 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     let configured = args
         .config
         .as_deref()
-        .map(configuration::load)
+        .map(|path| configuration::load(path, &args.belay.belay_namespace))
         .transpose()?;
     let Input {
         builder,
@@ -134,7 +135,10 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
         )
         .await?;
 
-    let consolidation = match configured {
+    let PlanConfiguration {
+        consolidation,
+        namespace_exclusions,
+    } = match configured {
         Some(configured) => configured,
         None => configuration::from_input(&info.configurations, &args.belay.belay_namespace)?
             .unwrap_or_default(),
@@ -142,7 +146,10 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     let options = args
         .input
         .override_options(consolidation.simulation_options(options));
-    let plan_options = args.search.options(&consolidation);
+    let plan_options = PlanOptions {
+        namespace_exclusions,
+        ..args.search.options(&consolidation)
+    };
 
     let started = Instant::now();
     let cluster = builder.clone().finish(now, options.clone());

@@ -65,7 +65,7 @@ chart cannot read earlier values, so by default that is every namespace in an up
 {{- end -}}
 {{- if $scope -}}
 {{- if include "belay.steers" . -}}
-{{- fail "scope.namespaces is set and consolidation.mode is Execute, in which Belay evicts the pods of all namespaces. Set consolidation.steerPods=false so that Karpenter evicts them, or remove the scope" -}}
+{{- fail "scope.namespaces is set and consolidation.mode is Execute, in which Belay also evicts the pods of kube-system and needs permissions outside the scope. Set consolidation.steerPods=false so that Karpenter evicts them, or remove the scope" -}}
 {{- end -}}
 {{- $lists := dict -}}
 {{- if .Values.evictionHold.defaultPolicy.enabled -}}

@@ -8,6 +8,7 @@ mod busy;
 mod certs;
 mod consolidation;
 mod costs;
+mod exclusions;
 mod handover;
 mod mistakes;
 mod node_removal;
@@ -33,6 +34,7 @@ pub use consolidation::{
     PreferencesConfig, SearchConfig,
 };
 pub use costs::DeletionCost;
+pub use exclusions::parse_namespace_exclusions;
 pub use handover::{DefaultPolicyConfig, MethodConfig, ScaleConfig};
 pub use mistakes::Mistake;
 pub use node_removal::NodeRemovalConfig;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
-use belay_core::labels::MEMBER_LABEL;
+use belay_core::labels::{IGNORE_SELECTOR, MEMBER_LABEL};
 use belay_decide::busy::{Rule, WaitFor};
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
@@ -26,9 +26,9 @@ use serde::de::DeserializeOwned;
 use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
-    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink,
-    MemberSink, NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, RelatedSink,
-    TerminationSink, TerminationSource,
+    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
+    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, RelatedSink, TerminationSink,
+    TerminationSource,
 };
 use crate::clock::Clock;
 use crate::project::cost::CostExclusions;

@@ -10,6 +10,7 @@ use belay_decide::handover::HandoverRules;
 use belay_decide::hold::Rules;
 use belay_decide::node_removal::Signals;
 use belay_decide::policy::DefaultPolicy;
+use belay_plan_types::NamespaceExclusions;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +30,8 @@ pub struct Settings {
     pub pinned_pods_last: bool,
     /// The settings for eviction decisions.
     pub rules: Rules,
+    /// The namespaces whose pods keep their nodes in `Execute` mode.
+    pub namespace_exclusions: NamespaceExclusions,
     /// The cluster-wide default policy.
     pub default_policy: DefaultPolicy,
     /// The settings for the handover controller.
@@ -51,6 +54,7 @@ impl Settings {
             hold_enabled: config.eviction_hold.enabled,
             pinned_pods_last: config.eviction_hold.enabled && config.eviction_hold.pinned_pods_last,
             rules: config.rules(own_namespace),
+            namespace_exclusions: config.namespace_exclusions(own_namespace),
             default_policy: config.default_policy(),
             handovers: HandoverRules {
                 history_ttl,

@@ -18,12 +18,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use belay_api::ConsolidationPlan;
 use belay_api::config::{Consolidation, ConsolidationMode};
 use belay_api::consolidation_plan::{NAME, Published};
 use belay_cluster::clock::Clock;
 use belay_cluster::lease::Leadership;
 use belay_cluster::metrics::Metrics;
+use belay_cluster::settings::Settings;
 use belay_cluster::watch::{self as watches, Health, Sink};
 use belay_plan_types::{Plan, PlanOptions, PoolSummary};
 use belay_planner::{next_change_time, plan, savings, summarize_pools};
@@ -69,6 +71,8 @@ pub struct Controller {
     pub busy_pods: super::busy_pods::BusyPods,
     pub publisher: Publisher,
     pub config: Consolidation,
+    /// The reloadable settings, which include the excluded namespaces.
+    pub settings: Arc<ArcSwap<Settings>>,
     pub leadership: Arc<Leadership>,
     pub metrics: Arc<Metrics>,
     /// The nodes of the last published command. Empty while another replica is the leader.
@@ -244,7 +248,10 @@ impl Controller {
         let executes = self.config.mode == ConsolidationMode::Execute;
         let reserved_bytes = if executes { MAX_MOVES_BYTES } else { 0 };
         let request = PlanRequest {
-            options,
+            options: PlanOptions {
+                namespace_exclusions: self.settings.load().namespace_exclusions.clone(),
+                ..options
+            },
             busy_pods: self.busy_pods.clone(),
             changes: *self.planner.changes().borrow(),
             max_bytes: MAX_PLAN_BYTES - reserved_bytes,

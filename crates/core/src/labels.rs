@@ -1,4 +1,6 @@
-//! Well-known labels of nodes and pods.
+//! Well-known labels of nodes, pods and namespaces.
+
+use std::collections::BTreeMap;
 
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 
@@ -46,6 +48,16 @@ pub const EXCLUDED_BY_DRAIN: &str = "belay-drain";
 
 /// Set on a NodeClaim that Belay created, and on its node, until the command finishes.
 pub const REPLACEMENT: &str = "belay.dev/replacement";
+
+/// The label selector for ignored namespaces. The chart's webhook configurations use the same label.
+pub const IGNORE_SELECTOR: &str = "belay.dev/ignore=true";
+
+/// Returns whether these namespace labels include the ignore label.
+pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
+    IGNORE_SELECTOR
+        .split_once('=')
+        .is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
+}
 
 /// Set on a pod that a handover has detached from its ReplicaSet.
 pub const DETACHED: &str = "belay.dev/detached";

@@ -6,6 +6,7 @@ mod autoscaler;
 mod hourly_price;
 mod manifest_account;
 mod min_savings;
+mod namespaces;
 mod options;
 mod plan;
 mod pools;
@@ -19,6 +20,7 @@ pub use autoscaler::AutoscalerVerdict;
 pub use hourly_price::HourlyPrice;
 pub use manifest_account::{ManifestAccount, NotChecked};
 pub use min_savings::MinSavings;
+pub use namespaces::{NamespaceExclusion, NamespaceExclusions};
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
 pub use plan::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan,

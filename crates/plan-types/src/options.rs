@@ -1,6 +1,7 @@
 //! Planner options.
 
 use crate::min_savings::MinSavings;
+use crate::namespaces::NamespaceExclusions;
 
 /// Planner options. The defaults match the configuration file's defaults.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +23,8 @@ pub struct PlanOptions {
     pub zone_budgets: Vec<ZoneBudget>,
     /// The NodePools in Execute mode. The budget entry that disables Karpenter's consolidation is ignored for them.
     pub execute_node_pools: Vec<String>,
+    /// The namespaces whose pods block removal of their nodes in `execute_node_pools`.
+    pub namespace_exclusions: NamespaceExclusions,
     /// The namespace and name of each pod that a busy rule reports as busy. Each blocks removal of its node.
     pub busy_pods: Vec<(String, String)>,
     /// Nodes that are skipped and not reported.

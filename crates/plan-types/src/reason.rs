@@ -114,6 +114,8 @@ reasons! {
     MinSize,
     /// The node exists for a DaemonSet pod, a static pod or the data on its disks, as an ingress or storage node does.
     Dedicated,
+    /// The node is in a NodePool in `Execute` mode, and has a pod of a namespace that you excluded.
+    ExcludedNamespace,
     /// Nothing would recreate a pod on another node: it has no controller, runs a task for a custom controller, belongs to a
     /// custom DaemonSet, or is detached by a handover.
     NotRecreated,

@@ -14,6 +14,7 @@ mod execute;
 mod instance_types;
 mod lanes;
 mod moment;
+mod namespaces;
 mod node_groups;
 mod placement;
 mod pools;

@@ -47,6 +47,7 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_core::labels::is_ignored;
 use belay_objects::{
     DaemonSet, DeviceInterner, Event, InputContext, InputSource, InstanceType, KarpenterMetrics,
     Kind, Meta, Node, NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget,
@@ -115,6 +116,8 @@ pub struct Builder {
     unscheduled: HashMap<(Name, Name), PodCondition>,
     /// The labels of each namespace.
     namespaces: HashMap<Name, Labels>,
+    /// The namespaces with the label `belay.dev/ignore=true`.
+    ignored_namespaces: BTreeSet<Name>,
     /// Shared, because a plan keeps several copies of the builder.
     budgets: BTreeMap<(String, String), Arc<PodDisruptionBudget>>,
     daemon_sets: BTreeMap<(String, String), DaemonSet>,
@@ -316,6 +319,12 @@ impl Builder {
         let labels = labels(&mut self.names, &meta.labels);
         let name = self.names.intern(&meta.name);
         self.namespaces.insert(name, labels);
+
+        if is_ignored(&meta.labels) {
+            self.ignored_namespaces.insert(name);
+        } else {
+            self.ignored_namespaces.remove(&name);
+        }
     }
 
     /// Stores the latest version of the pod with this namespace and name. `entry` is `None` if the pod has finished and

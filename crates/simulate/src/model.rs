@@ -122,6 +122,8 @@ pub struct Cluster {
     pub(crate) source: belay_objects::InputSource,
     /// The names of the Namespace objects.
     pub(crate) namespaces: BTreeSet<Name>,
+    /// The namespaces with the label `belay.dev/ignore=true`.
+    pub ignored_namespaces: BTreeSet<Name>,
     /// Kinds that admission would read for new pods.
     pub(crate) admission_kinds: BTreeSet<Kind>,
 }

@@ -1,24 +1,51 @@
-//! Reads the `consolidation` section of Belay's configuration.
+//! Reads the parts of Belay's configuration that affect a plan.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 
-use belay_api::config::Consolidation;
+use belay_api::config::{
+    ConfigError, Consolidation, ConsolidationMode, parse_namespace_exclusions,
+};
+use belay_plan_types::NamespaceExclusions;
 use belay_snapshot::parsing::read_text;
 use belay_snapshot::{Configuration, Source};
 
-/// Loads the section from a file.
-pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {
-    let text = read_text(Source::Path(path.to_owned()))?;
-    Ok(Consolidation::parse(path, &text)?)
+/// The configured settings of a plan.
+#[derive(Default)]
+pub(super) struct PlanConfiguration {
+    pub(super) consolidation: Consolidation,
+    /// Only read in `Execute` mode.
+    pub(super) namespace_exclusions: NamespaceExclusions,
 }
 
-/// Parses the section from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.
+impl PlanConfiguration {
+    fn parse(path: &Path, text: &str, belay_namespace: &str) -> Result<Self, ConfigError> {
+        let consolidation = Consolidation::parse(path, text)?;
+        let namespace_exclusions = if consolidation.mode == ConsolidationMode::Execute {
+            parse_namespace_exclusions(path, text, belay_namespace)?
+        } else {
+            NamespaceExclusions::default()
+        };
+
+        Ok(Self {
+            consolidation,
+            namespace_exclusions,
+        })
+    }
+}
+
+/// Loads the settings from a file.
+pub(super) fn load(path: &Path, belay_namespace: &str) -> anyhow::Result<PlanConfiguration> {
+    let text = read_text(Source::Path(path.to_owned()))?;
+    Ok(PlanConfiguration::parse(path, &text, belay_namespace)?)
+}
+
+/// Parses the settings from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.
 pub(super) fn from_input(
     configurations: &[Configuration],
     namespace: &str,
-) -> anyhow::Result<Option<Consolidation>> {
+) -> anyhow::Result<Option<PlanConfiguration>> {
     let selected = configurations
         .iter()
         .find(|config_map| config_map.namespace == namespace)
@@ -28,7 +55,8 @@ pub(super) fn from_input(
     };
 
     let name = format!("ConfigMap {}/{}", config_map.namespace, config_map.name);
-    let consolidation = Consolidation::parse(Path::new(&name), &config_map.text)
-        .context("invalid Belay configuration (use --config to specify another)")?;
-    Ok(Some(consolidation))
+    let configured =
+        PlanConfiguration::parse(Path::new(&name), &config_map.text, &config_map.namespace)
+            .context("invalid Belay configuration (use --config to specify another)")?;
+    Ok(Some(configured))
 }

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use belay_api::config::Consolidation;
-use belay_plan_types::{MinSavings, Search};
+use belay_plan_types::{MinSavings, Reason, Search};
 use clap::Parser;
 
 use super::*;
@@ -81,6 +81,46 @@ async fn listed_type_without_a_usable_price_gets_a_warning() {
         assert!(
             warnings.contains("no price for 4 nodes, such as m6i.xlarge ("),
             "{row}: {warnings}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn excluded_namespace_keeps_nodes_only_in_execute_mode() {
+    let cluster = root().join("docs/examples/karpenter-cluster.yaml");
+    let directory = belay_testing::TempDir::new();
+    for (mode, exclusion, is_blocked) in [
+        (
+            "Execute",
+            "evictionHold: {excludedNamespaces: [shop]}",
+            true,
+        ),
+        ("Execute", "scope: {namespaces: [billing]}", true),
+        ("Execute", "scope: {namespaces: null}", false),
+        (
+            "Advise",
+            "evictionHold: {excludedNamespaces: [shop]}",
+            false,
+        ),
+    ] {
+        let values =
+            format!("consolidation: {{mode: {mode}, executeNodePools: [web]}}\n{exclusion}");
+        let config = directory.write("values.yaml", &values);
+        let command = Command::parse_from([
+            "plan",
+            "--from",
+            cluster.to_str().unwrap(),
+            "--config",
+            config.to_str().unwrap(),
+        ]);
+
+        let (report, _) = compute(&command.args).await.unwrap();
+        let nodes = report.status.savings.nodes;
+        let node = nodes.iter().find(|node| node.name == "web-2").unwrap();
+        assert_eq!(
+            node.reason == Some(Reason::ExcludedNamespace),
+            is_blocked,
+            "{values}: {node:?}"
         );
     }
 }

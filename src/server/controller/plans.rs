@@ -49,6 +49,7 @@ pub(super) fn start(
             reported_blockers: parking_lot::Mutex::default(),
         },
         config: config.clone(),
+        settings: Arc::clone(&shared.settings),
         leadership: Arc::clone(&shared.leadership),
         metrics: Arc::clone(&shared.metrics),
         last_command_nodes: parking_lot::Mutex::default(),

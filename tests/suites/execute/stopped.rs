@@ -25,6 +25,38 @@ fn freeze_or_pod_without_a_place_stops_the_evictions() {
     });
 }
 
+#[test]
+fn excluding_the_namespace_stops_the_evictions() {
+    let cluster = cluster();
+    test_on(&cluster, "ignored", async |ns: &Namespace| {
+        let _karpenter = Karpenter::start(&cluster, &[]).await?;
+        let _belay = install(&cluster, &[ns]).await?;
+        let (_pool, web) = singleton(ns).await?;
+        let pod = web.only_pod().await?;
+        let _webhook = deny_writes(ns, &["Pod: evicted"]).await?;
+        start_evicting(ns).await?;
+
+        ns.kubectl(["label", "namespace", ns.name(), "belay.dev/ignore=true"])
+            .ok()
+            .await?;
+        wait_until_restored(ns, &pod.node, "has the label belay.dev/ignore=true").await?;
+        ensure!(
+            web.only_pod().await?.name == pod.name,
+            "the pod was evicted"
+        );
+
+        ns.eventually("the plan reports the reason", PATIENCE, async || {
+            let plan = ns.get("consolidationplan", "cluster").await?;
+            ensure!(
+                plan["status"].to_string().contains("ExcludedNamespace"),
+                "{plan}"
+            );
+            Ok(())
+        })
+        .await
+    });
+}
+
 async fn freeze(ns: &Namespace) -> anyhow::Result<()> {
     let (_pool, web) = singleton(ns).await?;
     let (pod, _webhook) = (

@@ -43,7 +43,7 @@ pub use self::busy::{
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::PodEvictions;
 pub use self::launches::NodeClaimSink;
-pub use self::namespaces::{IGNORE_SELECTOR, IgnoredNamespace, is_ignored};
+pub use self::namespaces::IgnoredNamespace;
 pub use self::neighbors::LeavingPod;
 pub use self::nodes::ObservedNode;
 pub use self::sinks::IndexSink;

@@ -1,11 +1,16 @@
-//! Observes what can stop a command after its evictions have started: budgets, and pods without a node.
+//! Observes what can stop a command after its evictions have started: budgets, excluded namespaces, and pods without a
+//! node.
 
 mod evaluation;
 
 use belay_cluster::apply::ApplyError;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::commands::unscheduled_pods;
-use belay_decide::consolidation::{Clearance, Execution, ObservedState, Step};
+use belay_core::labels::is_ignored;
+use belay_decide::consolidation::{
+    Clearance, Execution, ObservedState, PodView, Reason, Step, Withdrawal,
+};
+use belay_objects::Kind;
 use belay_plan_types::PlanOptions;
 use jiff::Timestamp;
 
@@ -14,6 +19,7 @@ use super::Controller;
 use super::observe::read_cache;
 use super::replacements::unreplaced_workload;
 use super::validate::withdrawal;
+use crate::Shared;
 use crate::plan::Planner;
 
 /// What the leader remembers about a command's evictions. A new leader starts without it.
@@ -72,9 +78,11 @@ impl Controller {
 
         let progress = self.evicting.entry(execution.id().to_owned()).or_default();
         observed.clearance = clearance(
+            &self.shared,
             &self.planner,
             &self.options,
             execution,
+            &observed.pods,
             &mut progress.evaluation,
         )
         .await;
@@ -94,14 +102,46 @@ fn has_reversible_evictions(execution: &Execution, observed: &ObservedState) -> 
             .any(|source| observed.is_live(source))
 }
 
-/// Returns whether the NodePools allow the command now, and updates the command's `last` evaluation. The evaluation
-/// does not run on the planner's thread, where a search could delay it.
+/// Returns a withdrawal if the user has excluded the namespace of a pod that the command has yet to evict.
+fn excluded_pod(
+    shared: &Shared,
+    planner: &Planner,
+    execution: &Execution,
+    pods: &[PodView],
+) -> Option<Withdrawal> {
+    let settings = shared.settings.load();
+    for (_, pod) in execution.remaining(pods) {
+        let namespace = &pod.object.namespace;
+        let has_ignore_label = planner
+            .object(Kind::Namespace, namespace)
+            .is_some_and(|object| is_ignored(&object.metadata().labels));
+
+        if !pod.is_terminating
+            && let Some(exclusion) = settings
+                .namespace_exclusions
+                .of(namespace, has_ignore_label)
+        {
+            let message = exclusion.explain(&format!("{namespace}/{}", pod.object.name));
+            return Some(Reason::NoCandidate.because(message));
+        }
+    }
+    None
+}
+
+/// Returns whether the namespaces and the NodePools allow the command now, and updates the command's `last` evaluation.
+/// The evaluation does not run on the planner's thread, where a search could delay it.
 pub(super) async fn clearance(
+    shared: &Shared,
     planner: &Planner,
     options: &PlanOptions,
     execution: &Execution,
+    pods: &[PodView],
     last: &mut Option<Evaluation>,
 ) -> Clearance {
+    if let Some(withdrawal) = excluded_pod(shared, planner, execution, pods) {
+        return Clearance::Revoked(withdrawal);
+    }
+
     let planner = planner.clone();
     let options = options.clone();
     let nodes = execution.nodes();

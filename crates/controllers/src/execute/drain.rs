@@ -107,7 +107,7 @@ impl DrainLoop {
         Some(pods)
     }
 
-    /// Evicts the command's next pods, if its NodePools allow that and no user has canceled it.
+    /// Evicts the command's next pods, if it has a clearance and no user has canceled it.
     async fn evict(
         &self,
         execution: &Execution,
@@ -120,9 +120,11 @@ impl DrainLoop {
         }
 
         let clearance = clearance(
+            &self.shared,
             &self.planner,
             &self.options,
             execution,
+            pods,
             &mut state.evaluation,
         )
         .await;

@@ -43,9 +43,11 @@ impl Controller {
         }
 
         let busy_pods = self.busy_pods.clone();
+        let namespace_exclusions = self.shared.settings.load().namespace_exclusions.clone();
         let options = self.options.clone();
         Some(move || PlanOptions {
             busy_pods: busy_pods.list(),
+            namespace_exclusions,
             ..options
         })
     }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_cluster::cache::index::{IGNORE_SELECTOR, is_ignored};
 use belay_cluster::settings::Settings;
+use belay_core::labels::{IGNORE_SELECTOR, is_ignored};
 
 /// Returns the key and the value of the label `belay.dev/ignore`, if it is set.
 fn ignore_label(labels: &BTreeMap<String, String>) -> Option<(&String, &String)> {

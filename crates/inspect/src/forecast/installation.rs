@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use belay_api::config::{Config, ConfigError, Schemas};
-use belay_cluster::cache::index::is_ignored;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::subset::selector;
+use belay_core::labels::is_ignored;
 use belay_decide::probe::EVICTION_ENTRY;
 use belay_forecast::BelayState;
 use belay_objects::{LabelSelector, Meta, Present, Webhook};

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use belay_cluster::cache::index::is_ignored;
 use belay_cluster::held_pod::is_held_by_drain;
 use belay_core::eviction::Controller;
+use belay_core::labels::is_ignored;
 use belay_forecast::{Facts, PodFacts, WorkloadKind};
 use belay_objects::{Meta, Pod};
 use jiff::Timestamp;

@@ -75,10 +75,12 @@ impl Blocker {
 
     /// Returns whether the blocker is a rule about the node or its pods that only Belay has.
     pub(crate) fn is_unknown_to_karpenter(&self) -> bool {
-        use Reason::{Dedicated, NotRecreated, ReplacementRejected, TemplateChanged};
+        use Reason::{
+            Dedicated, ExcludedNamespace, NotRecreated, ReplacementRejected, TemplateChanged,
+        };
         matches!(
             self.reason,
-            Dedicated | NotRecreated | ReplacementRejected | TemplateChanged
+            Dedicated | ExcludedNamespace | NotRecreated | ReplacementRejected | TemplateChanged
         )
     }
 

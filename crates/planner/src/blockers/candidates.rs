@@ -11,7 +11,7 @@ use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use belay_core::wording::abbreviated_list;
 use belay_objects::Setting;
 use belay_plan_types::{PlanOptions, Reason, Search};
-use belay_simulate::ids::{NodeId, PodId};
+use belay_simulate::ids::{NodeId, PodId, PoolId};
 use belay_simulate::model::{Cluster, Node, Policy, Pool, PoolKind};
 use belay_simulate::names::Name;
 
@@ -103,12 +103,14 @@ fn removal_blocker(
         .dedicated
         .get(cluster.text(node.name))
         .map(|message| Blocker::new(Reason::Dedicated, message));
+    let excluded = excluded_namespace_blockers(cluster, options, node);
     let not_returning = recreation::of_node(cluster, options, node);
 
     first_reason(
         undisruptable
             .into_iter()
             .chain(dedicated)
+            .chain(excluded)
             .chain(not_returning),
     )
 }
@@ -429,6 +431,47 @@ fn busy_pod_exclusion(
 
     let message = format!("pod {pod} is busy according to a Belay busy rule");
     Some(Blocker::new(Reason::DoNotDisrupt, message))
+}
+
+/// Returns a blocker for each pod that `Execute` mode would have to evict in a namespace that the user excluded. The pods
+/// of DaemonSets are not evicted, and terminate with their node.
+fn excluded_namespace_blockers(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    node: &Node,
+) -> Vec<Blocker> {
+    let is_executed_pool = |pool: PoolId| {
+        let name = cluster.pool_name(pool);
+        options
+            .execute_node_pools
+            .iter()
+            .any(|listed| listed == name)
+    };
+    if !node.pool.is_some_and(is_executed_pool) {
+        return Vec::new();
+    }
+
+    let mut blockers = Vec::new();
+    for id in movable_pods(cluster, node) {
+        let namespace = cluster.pods[id].namespace;
+        let has_ignore_label = cluster.ignored_namespaces.contains(&namespace);
+        let namespace = cluster.text(namespace);
+        let Some(exclusion) = options.namespace_exclusions.of(namespace, has_ignore_label) else {
+            continue;
+        };
+
+        let pod = cluster.pod_name(id);
+        let fix = format!(
+            "Run the pods of namespace {namespace} in a NodePool that is not in consolidation.executeNodePools, or \
+             stop excluding the namespace"
+        );
+        let blocker = Blocker::new(Reason::ExcludedNamespace, exclusion.explain(&pod));
+        blockers.push(blocker.by(BlockingObject::Pod(pod)).fix(fix));
+    }
+
+    // Sort, so that the result does not depend on the order of the pods.
+    blockers.sort_by(|one, other| one.message.cmp(&other.message));
+    blockers
 }
 
 /// Returns the first blocker. Clears its `object` if a later blocker has a different one, because changing one object

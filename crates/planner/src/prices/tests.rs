@@ -216,7 +216,8 @@ fn file_without_a_price_for_any_node_is_reported() {
 
 #[test]
 fn each_type_without_a_usable_price_is_named() {
-    let other_type = json!({"metadata": {"labels": {INSTANCE_TYPE: "c5.large", ZONE: "us-east-1a"}}});
+    let other_type =
+        json!({"metadata": {"labels": {INSTANCE_TYPE: "c5.large", ZONE: "us-east-1a"}}});
     let scene = scene(&json!({})).node("n2", "a", &other_type);
     let cluster = estimated(&with_table(scene, &[("m5.large", "", "", 0.096)]));
 

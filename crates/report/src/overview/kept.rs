@@ -42,8 +42,9 @@ fn unlisted(savings: &Savings) -> impl Iterator<Item = &NodeVerdict> {
 
 /// Returns whether the node looks removable, but one object keeps it.
 fn is_pinned(node: &NodeVerdict) -> bool {
-    const PINS: [Reason; 12] = [
+    const PINS: [Reason; 13] = [
         Reason::Dedicated,
+        Reason::ExcludedNamespace,
         Reason::DoNotDisrupt,
         Reason::PodDisruptionBudget,
         Reason::NodeAffinity,
@@ -129,6 +130,7 @@ fn phrase(reason: Reason) -> &'static str {
         Reason::NotRecreated | Reason::ReplacementRejected | Reason::TemplateChanged => {
             "kept by a pod that may not return"
         }
+        Reason::ExcludedNamespace => "kept by a pod of an excluded namespace",
         Reason::Dedicated => "dedicated to a service or to storage",
         Reason::VolumeAffinity | Reason::VolumeLimits | Reason::VolumeNotFound => {
             "needed for volumes"

@@ -247,6 +247,7 @@ impl Builder {
             read_kinds: mem::take(&mut self.read_kinds),
             source: mem::take(&mut self.source),
             namespaces: self.namespaces.keys().copied().collect(),
+            ignored_namespaces: self.ignored_namespaces.clone(),
             admission_kinds: mem::take(&mut self.admission.needed),
 
             // Later steps set these fields if the command needs them.

@@ -1,24 +1,12 @@
 //! Namespaces that opt out with a label. The API server does not call the webhook for them. This module stops the
 //! controller from acting in them, and from reporting their workloads as protected.
 
-use std::collections::BTreeMap;
-
 use super::changes::{Affected, Indexed};
 use super::{Index, PodKey, State};
-
-/// The label selector for ignored namespaces. The chart's webhook configurations use the same label.
-pub const IGNORE_SELECTOR: &str = "belay.dev/ignore=true";
 
 /// The name of a namespace that has the ignore label.
 #[derive(Clone, Debug)]
 pub struct IgnoredNamespace(pub Box<str>);
-
-/// Returns whether these namespace labels include the ignore label.
-pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
-    IGNORE_SELECTOR
-        .split_once('=')
-        .is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
-}
 
 impl Index {
     /// Returns whether the namespace has opted out.
