@@ -20,6 +20,7 @@ const BASE: &[&str] = &[
 const EVICTION_HOLD: &[&str] = &[
     "ClusterRole/belay-controller",
     "ClusterRole/belay-edit",
+    "ClusterRole/belay-only-one-release-per-cluster",
     "ClusterRole/belay-view",
     "ClusterRole/belay-webhook",
     "ClusterRoleBinding/belay-controller",

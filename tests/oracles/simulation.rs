@@ -93,6 +93,8 @@ fn prefix_search_matches_karpenter_and_scheduler() {
             && !TARGET_REASONS.contains(reason)
             && !(Reason::InvalidResources..=Reason::UncertainManifest).contains(*reason)
             && !reason.is_unpredictable()
+            // Only `Execute` has this reason, and Karpenter has no counterpart.
+            && **reason != Reason::ExcludedNamespace
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
     assert!(silent.is_empty(), "no plan reported {silent:?}");

@@ -83,6 +83,12 @@ pub(crate) const HELD_AS_RETIRING: Expected<'_> = Expected::HeldAs {
     text: "waiting for the deletion of the pod's owner",
 };
 
+/// The denial for such a pod on a node without a removal signal.
+pub(crate) const HELD_UNTIL_CORDON: Expected<'_> = Expected::HeldAs {
+    reason: "AwaitingNodeRemoval",
+    text: "waiting for the node to be cordoned",
+};
+
 /// The `maxBusy` of the rule `steady`, which no test reaches.
 pub(crate) const LONG_MAX_BUSY: SignedDuration = SignedDuration::from_hours(120);
 

@@ -14,6 +14,11 @@
 //!   pool when an update starts.
 //! - Signals that a node is unhealthy, such as node-problem-detector's conditions and Azure's `VMEventScheduled`, which
 //!   is also set for a pause of a few seconds.
+//!
+//! # Held evictions
+//!
+//! - `AwaitingNodeRemoval`: Belay would stop the pod (strategy `Recreate`) or delete its owner (`DeleteOwner`), but does
+//!   so only on a node with a removal signal. Cordon the node, or wait for the timeout.
 
 use std::borrow::Cow;
 
@@ -25,6 +30,9 @@ use jiff::{SignedDuration, Timestamp};
 use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 use crate::evictors::{self, Evictor};
 use crate::view::{NodeView, PodView, Preemption};
+
+/// The reason of a hold that waits for a removal signal on its pod's node.
+pub(crate) const AWAITED: &str = "AwaitingNodeRemoval";
 
 /// A termination this long before the first signal is that of an earlier node with the same name. Events last an hour.
 const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);

@@ -14,7 +14,7 @@ pub use self::settings::{
     AutoReason, DEFAULT_MAX_DETACHED_PODS, DEFAULT_READINESS_DEADLINE_SECONDS,
     DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings, Trigger,
 };
-pub use self::support::supported;
+pub use self::support::{check_second_copy, supported};
 pub use self::unsupported::Unsupported;
 pub use crate::view::hold::Mode;
 use crate::view::{AutoscalerView, DeploymentView, WorkloadKind};
@@ -118,7 +118,8 @@ pub fn protection(
         return None;
     }
 
-    let (source, base) = if let Some(policy) = effective_policy(policies) {
+    let policy = effective_policy(policies);
+    let (source, base) = if let Some(policy) = policy {
         (Source::Policy(policy.name.clone()), &policy.settings)
     } else if opt_in.is_some() {
         (Source::Annotation, &default.settings)
@@ -130,6 +131,7 @@ pub fn protection(
 
     let mut settings = Settings {
         disabled: default.settings.disabled.clone(),
+        is_blanket: opt_in.is_none() && !policy.is_some_and(|policy| policy.by_name),
         ..base.clone()
     };
     if let Some(OptIn::Fixed(mode)) = opt_in {
@@ -148,6 +150,14 @@ pub fn protection(
 /// Returns whether the value of the handover annotation is `Off`.
 pub fn is_opted_out(annotation: Option<&str>) -> bool {
     annotation.and_then(OptIn::parse) == Some(OptIn::Off)
+}
+
+/// Returns whether the value of the handover annotation is `Auto` or a method.
+pub(crate) fn is_opted_in(annotation: Option<&str>) -> bool {
+    matches!(
+        annotation.and_then(OptIn::parse),
+        Some(OptIn::Auto | OptIn::Fixed(_))
+    )
 }
 
 /// Returns whether the value of the handover annotation allows detaching a pod.

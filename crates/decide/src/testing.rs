@@ -302,6 +302,13 @@ impl Scene {
         scene
     }
 
+    /// Returns the scene with the strategy `Recreate`, on a cordoned node.
+    pub(crate) fn recreated(mut self) -> Self {
+        self.deployment.strategy = Strategy::Recreate;
+        self.removals.insert("node-1", cordoned_long_ago());
+        self
+    }
+
     pub(crate) fn victim(&mut self) -> &mut PodView {
         &mut self.pods[0]
     }

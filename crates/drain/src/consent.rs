@@ -23,6 +23,8 @@ pub struct AcceptFlags {
     pub restarts: bool,
     /// `--force`.
     pub unmanaged_pods: bool,
+    /// `--delete-emptydir-data`.
+    pub temporary_data: bool,
     /// `NAMESPACE/NAME` or `KIND/NAMESPACE/NAME`. A subject without a namespace is `KIND/NAME`.
     pub workloads: Vec<String>,
     /// The values of `--override-budget`, which accepts the restarts of those workloads.
@@ -159,7 +161,8 @@ impl AcceptFlags {
     /// name accepts a blocked drain, because baselines and annotations are also written for forecasts.
     pub(crate) fn accepts(&self, finding: &Finding) -> bool {
         let is_tolerated = finding.accepted
-            || finding.severity > self.fail_on
+            || finding.rank() > self.fail_on
+            || (self.temporary_data && finding.impact.may_be_cache)
             || (self.restarts && is_restart(finding))
             || (self.overrides(&finding.workload) && finding.impact.course == Course::Restart)
             || (self.unmanaged_pods && finding.reason == FindingReason::UnmanagedPod);
@@ -208,6 +211,7 @@ fn general_flag(finding: &Finding) -> Option<&'static [&'static str]> {
     match finding.reason {
         FindingReason::UnmanagedPod => Some(&["--force"]),
         FindingReason::PodNeverTerminates => Some(&["--skip-wait-for-delete-timeout", "60"]),
+        _ if finding.impact.may_be_cache => Some(&["--delete-emptydir-data"]),
         _ if is_restart(finding) => Some(&["--accept", "restarts"]),
         _ => None,
     }

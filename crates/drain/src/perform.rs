@@ -148,7 +148,8 @@ impl Performer<'_> {
 
         match status {
             Ok(status) => Ok(Reply::Exited(CommandStatus {
-                code: status.code(),
+                // A shell reports the signal that ended its command as 128 plus its number.
+                code: status.code().filter(|code| !(129..=254).contains(code)),
                 description: status.to_string(),
             })),
             Err(error) => Err(RequestError {

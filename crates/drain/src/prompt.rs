@@ -82,7 +82,7 @@ pub(crate) fn write_control_plane(page: &mut Page, nodes: &[String]) {
 }
 
 /// Returns the sorted workloads of the handovers that are `is_listed`, as values of `--skip-handover`.
-pub(crate) fn handover_names(
+fn handover_names(
     handovers: &[PlannedHandover],
     is_listed: fn(&PlannedHandover) -> bool,
 ) -> Vec<String> {
@@ -104,22 +104,13 @@ pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
         "A handover briefly runs two copies of a pod. This affects {workloads}."
     )];
 
-    let mut characters = LIST_CHARACTERS;
-    let data_stores = handover_names(handovers, |handover| handover.keeps_data);
-    if !data_stores.is_empty() {
-        let names = list_within(&data_stores, &mut characters);
-        sentences.push(format!("Two copies split the data of {names}."));
-    }
-    let without_service = handover_names(handovers, |handover| {
-        !handover.has_service && !handover.keeps_data
-    });
+    let without_service = handover_names(handovers, |handover| !handover.has_service);
     if !without_service.is_empty() {
+        let mut characters = LIST_CHARACTERS;
         let names = list_within(&without_service, &mut characters);
-        sentences.push(format!("No Service selects {names}."));
-    }
-
-    if sentences.len() > 1 {
-        sentences.push("If one must not run twice, use --skip-handover.".to_owned());
+        sentences.push(format!(
+            "No Service selects {names}. If one must not run twice, use --skip-handover."
+        ));
     }
     page.paragraph(0, &sentences.join(" "));
 }

@@ -2,6 +2,7 @@
 
 mod candidates;
 mod manifest;
+mod opt_in_notes;
 mod overlaps;
 mod render;
 mod trial;
@@ -10,7 +11,7 @@ mod verify;
 use belay_objects::{IntOrText, PodDisruptionBudgetSpec};
 use belay_simulate::drain::BudgetIndex;
 pub(crate) use candidates::can_create_pods;
-pub use render::handover_notes;
+pub use opt_in_notes::handover_notes;
 pub(crate) use trial::Trial;
 pub(crate) use verify::verify;
 

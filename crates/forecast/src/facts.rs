@@ -134,7 +134,7 @@ pub struct Workload {
     /// How many of an operator's instances have a claim. That includes an instance whose pod is missing.
     pub instances_with_claims: usize,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
-    /// Never set for a workload that [keeps data](Self::keeps_data) or [has opted out](Self::is_opted_out).
+    /// If two copies of its pod can do harm, it is set only together with [`Self::has_opted_in`].
     pub opt_in: Option<HandoverFacts>,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
@@ -155,6 +155,8 @@ pub struct Workload {
     pub is_recreated: bool,
     /// The pods are a well-known database, broker or cache, so a second copy would split their data.
     pub keeps_data: bool,
+    /// The pods are a well-known add-on that supports several replicas.
+    pub is_stateless_add_on: bool,
     /// The workload has the annotation `belay.dev/handover: "Off"`, which indicates that two pods must not run together.
     pub is_opted_out: bool,
     /// An annotation or a HandoverPolicy already enables `opt_in`, so only the webhook is missing.
@@ -364,7 +366,7 @@ pub struct ActiveHold {
 pub enum Storage {
     #[default]
     None,
-    /// A PersistentVolumeClaim that another node can mount without delay.
+    /// A claim or a network volume that another node can mount without delay.
     Shared,
     /// A `hostPath` volume, which may or may not contain data.
     HostPath,
@@ -377,8 +379,13 @@ pub enum Storage {
 /// Data that is deleted with its pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OnlyCopy {
-    /// The volume has a database's data directory. Other replicas would have a copy.
-    EmptyDir { volume: String },
+    /// The temporary volume has a database's data directory. Other replicas would have a copy.
+    Database { volume: String },
+    /// The pod is a well-known data store without a persistent volume. It can be a cache. Other replicas would have a
+    /// copy.
+    DataStore,
+    /// The name or the path of the volume suggests data. That is ignored if the workload has several replicas.
+    Directory { volume: String },
     /// Only the pod delays the deletion of the claim and its volume.
     DeletedClaim {
         claim: String,
@@ -390,9 +397,15 @@ pub enum OnlyCopy {
 impl OnlyCopy {
     pub(crate) fn is_certain(&self) -> bool {
         match self {
-            Self::EmptyDir { .. } => true,
+            Self::Database { .. } => true,
+            Self::DataStore | Self::Directory { .. } => false,
             Self::DeletedClaim { is_certain, .. } => *is_certain,
         }
+    }
+
+    /// Returns whether the data is deleted for certain, but may be a cache.
+    pub(crate) fn may_be_cache(&self) -> bool {
+        matches!(self, Self::DataStore | Self::Directory { .. })
     }
 }
 

@@ -4,16 +4,21 @@
 
 mod availability;
 mod budgets;
+mod second_copy;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use availability::{downtime, no_node, risk_of_second_replica, unschedulable};
+pub(crate) use availability::{downtime, no_node, unschedulable};
 use belay_core::eviction::Marker;
 use belay_core::managers::Manager;
 use belay_decide::evictors::format_duration;
 use belay_plan_types::Reason;
 use belay_simulate::drain::{RejectedBy, Rejection};
 pub(crate) use budgets::{MULTIPLE_BUDGETS, USED_BY_UNHEALTHY, allows_none, used_by_pending};
+
+pub(crate) use second_copy::{
+    evidence_for_second_replica, must_stop_promptly, risk_of_second_replica,
+};
 
 use crate::facts::{OnlyCopy, Termination, WorkloadKind};
 use crate::inventory::Inventory;
@@ -189,7 +194,11 @@ pub(crate) fn local_traffic_policy(sleep_seconds: u64) -> String {
 
 pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
     comment(match copy {
-        OnlyCopy::EmptyDir { .. } => {
+        OnlyCopy::DataStore | OnlyCopy::Directory { .. } => {
+            "If it is only a cache, add OnlyCopyLost to the workload's annotation belay.dev/accept-findings. Otherwise \
+             back the data up first, and restore it to a PersistentVolumeClaim."
+        }
+        OnlyCopy::Database { .. } => {
             "If the data must survive, back it up first, and restore it to a PersistentVolumeClaim. That change also \
              replaces the pod."
         }

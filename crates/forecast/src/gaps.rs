@@ -106,7 +106,7 @@ impl Forecast {
     fn hidden_finding(&self, threshold: Severity) -> Option<String> {
         for finding in &self.omitted {
             if !finding.accepted
-                && finding.severity <= threshold
+                && finding.rank() <= threshold
                 && let Some(namespace) = finding.workload.namespace()
                 && self.input.changed_namespaces.contains(namespace)
             {

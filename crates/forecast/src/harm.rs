@@ -1,6 +1,6 @@
 //! Orders findings by the harm that they do, and decides which of them a summary can fold.
 //!
-//! Within a severity, what the whole cluster needs comes first, and then the longest expected outage.
+//! Lost data precedes downtime. Within a severity, what the whole cluster needs comes first, and then the longest expected outage.
 //! A summary folds the platform's workloads that recover, and restarts of up to a minute of workloads without a
 //! Service. It never folds the downtime of DNS or a lost quorum.
 
@@ -83,7 +83,8 @@ pub(crate) fn sort(findings: &mut [Finding]) {
             Role::Other
         };
         (
-            finding.severity,
+            finding.rank(),
+            !finding.reason.destroys_data(),
             cluster_role,
             impact.harm,
             Reverse(finding.outage().likely()),

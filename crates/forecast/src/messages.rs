@@ -154,9 +154,18 @@ pub(crate) fn separated_from_disk(claim: &str) -> String {
 
 pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
     match copy {
-        OnlyCopy::EmptyDir { volume } => format!(
+        OnlyCopy::Database { volume } => format!(
             "The database's data directory is on the temporary volume {volume}, and no replica is known to have a copy. \
              The whole database is deleted with the pod."
+        ),
+        OnlyCopy::DataStore => {
+            "The pod's image or port indicates a data store. It has no persistent volume, and no replica is known to \
+             have a copy, so its data is deleted with the pod."
+                .to_owned()
+        }
+        OnlyCopy::Directory { volume } => format!(
+            "The name or path of the temporary volume {volume} suggests data. The workload has no persistent volume \
+             and no other pod, so that data is deleted with the pod."
         ),
         OnlyCopy::DeletedClaim { claim, .. } => format!(
             "PersistentVolumeClaim {claim} is being deleted, and only the pods that use it preserve it. Its volume is \

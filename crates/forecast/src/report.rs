@@ -57,7 +57,7 @@ pub struct Forecast {
     pub belay: BelayState,
     /// One entry per drained node, in drain order. For an outage, one entry per scenario.
     pub nodes: Vec<NodeForecast>,
-    /// One finding per workload and reason, sorted by severity and then by harm.
+    /// One finding per workload and reason, sorted by severity and then by harm. The loss of stored data precedes `Downtime`.
     pub findings: Vec<Finding>,
     /// Number of workloads whose `Blocked` and `Downtime` findings a handover would remove. Omitted for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -221,10 +221,10 @@ impl Forecast {
         count_preventable(self.open_findings())
     }
 
-    /// Returns whether a finding that is not accepted has this severity or a worse one.
+    /// Returns whether a finding that is not accepted [ranks](Finding::rank) at this severity or a worse one.
     pub fn has_finding_at_least(&self, severity: Severity) -> bool {
         self.open_findings()
-            .any(|finding| finding.severity <= severity)
+            .any(|finding| finding.rank() <= severity)
     }
 }
 
@@ -400,7 +400,7 @@ pub struct Finding {
     pub message: String,
     /// Commands, YAML to merge into manifests, or advice in comments. A line that starts with `kubectl` is safe to run.
     pub fix: String,
-    /// Whether Belay applied the fix to its copy of the cluster, the finding disappeared, and no finding of the same or a higher severity appeared. Otherwise the fix has only comments.
+    /// Whether Belay applied the fix to its copy of the cluster, the finding disappeared, and neither a loss of stored data nor a finding of the same or a higher severity appeared. Otherwise the fix has only comments.
     pub fix_verified: bool,
     /// A few words for a verified fix, such as `a second replica and a budget`.
     #[serde(skip)]
@@ -440,6 +440,15 @@ pub struct Location {
 impl Finding {
     /// Keeps the output linear in the number of findings.
     pub const MAX_DEPENDENTS: usize = 100;
+
+    /// Returns the severity that `--fail-on` compares. Lost data is worse than a restart, unlike the lost work of a Job.
+    pub fn rank(&self) -> Severity {
+        if self.reason.destroys_data() {
+            Severity::Downtime
+        } else {
+            self.severity
+        }
+    }
 
     /// Returns the lines of the fix that are commands.
     pub fn commands(&self) -> impl Iterator<Item = &str> {
@@ -512,7 +521,7 @@ pub enum Severity {
     Blocked,
     /// A workload has too few ready pods for some time, or a replacement pod is rejected or finds no node.
     Downtime,
-    /// A pod, the work of a Job, or the data on a node is lost.
+    /// Stored data, a pod or the work of a Job is lost. `--fail-on downtime` includes the loss of stored data.
     DataLoss,
     /// The drain has a side effect that is often acceptable, or depends on something that is not modeled.
     Warning,
@@ -563,7 +572,7 @@ pub enum FindingReason {
     UnmanagedPod,
     /// A running Job or task loses its work.
     JobInterrupted,
-    /// The removal deletes the only copy of a database on an `emptyDir` volume, or completes the deletion of a claim and its volume.
+    /// The removal deletes the only copy of data that has no persistent volume, or completes the deletion of a claim and its volume.
     OnlyCopyLost,
     /// The eviction client deletes a node that has a bound local PersistentVolume, or a pod's `hostPath` volume.
     NodeDataLost,
@@ -637,6 +646,11 @@ impl FindingReason {
             | Self::LocalTrafficPolicy
             | Self::MinReadySecondsIgnored => Severity::Warning,
         }
+    }
+
+    /// Returns whether a finding with this reason is the loss of stored data.
+    pub fn destroys_data(self) -> bool {
+        matches!(self, Self::OnlyCopyLost | Self::NodeDataLost)
     }
 
     /// Returns whether a finding with this reason can mean that the forecast had to assume that a step succeeds.

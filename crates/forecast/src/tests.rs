@@ -138,6 +138,11 @@ impl Cluster {
         self.workload(WorkloadKind::Deployment, "web", nodes)
     }
 
+    /// Marks the first workload as one that is known to support a second replica.
+    fn stateless(self) -> Self {
+        self.with(|facts| facts.workloads[0].is_stateless_add_on = true)
+    }
+
     /// Adds a budget for the pods of `web`.
     fn budget(mut self, name: &str, mut spec: Value) -> Self {
         spec["selector"] = json!({"matchLabels": {"app": "web"}});

@@ -17,6 +17,7 @@ pub mod installation;
 mod load_balancers;
 pub(crate) mod manifests;
 mod members;
+mod only_copy;
 mod pinned;
 mod resizes;
 mod role_services;
@@ -398,7 +399,7 @@ fn own_facts(pod: &Pod) -> PodFacts {
         sleep_seconds: pod.spec.pre_stop_sleep_seconds(),
         startup_seconds: startups::startup_seconds(pod),
         has_local_data,
-        only_copy: claims::database_on_empty_dir(pod),
+        only_copy: only_copy::temporary_data(pod),
         role: instances.map(|instances| instances.role(&pod.metadata.labels)),
         ..PodFacts::default()
     }

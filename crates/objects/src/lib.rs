@@ -86,10 +86,10 @@ pub use owners::{ReplicaSetOwners, WorkloadRef};
 pub use pinning::NodeConstraint;
 pub use pod::{
     Claim, ClaimStatus, Container, ContainerResources, ContainerRole, ContainerState,
-    ContainerStatus, EmptyDir, EphemeralVolume, ExtendedClaimStatus, Gate, Hook, HostPath,
-    Lifecycle, OPTIONAL_FIELDS, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus, Port,
-    Present, PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, SecurityPolicy,
-    SecurityViolations, Toleration, Volume,
+    ContainerStatus, DataMount, EmptyDir, EphemeralVolume, ExtendedClaimStatus, Gate, Hook,
+    HostPath, Lifecycle, Mount, OPTIONAL_FIELDS, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec,
+    PodStatus, Port, Present, PvcVolumeSource, RemoteVolume, RestartRule, Running, SecurityContext,
+    SecurityLevel, SecurityPolicy, SecurityViolations, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,
@@ -123,8 +123,8 @@ pub use virtual_machine::{VirtualMachineInstance, VmEviction};
 pub use webhook::{ClientConfig, ServiceRef, Webhook, WebhookConfiguration};
 pub use workload::{
     HandoverSpec, Named, PendingUpdate, Probe, RollingUpdate, SETTINGS, Strategy, TemplateBody,
-    TemplateContainer, TemplateVolume, Workload, WorkloadCondition, WorkloadSpec, WorkloadStatus,
-    WorkloadTemplate, WorkloadTemplateMeta,
+    TemplateContainer, Workload, WorkloadCondition, WorkloadSpec, WorkloadStatus, WorkloadTemplate,
+    WorkloadTemplateMeta,
 };
 
 /// Deserializes `null` as the default value.

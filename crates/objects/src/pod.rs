@@ -1,11 +1,12 @@
 //! Pods.
 
-mod data_directory;
+pub(crate) mod data_directory;
 mod full_container;
 mod host_path;
 mod lifecycle;
-mod role;
+pub(crate) mod role;
 mod security;
+mod volume;
 
 use std::collections::BTreeMap;
 
@@ -14,23 +15,25 @@ use belay_core::operators::{Instances, Operator};
 use belay_core::taints::tolerates_disrupted;
 use belay_core::{PodPhase, pre_stop};
 use jiff::Timestamp;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::data_directory::{DataMount, Mount};
 use self::full_container::FullContainer;
 pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
 pub use self::role::ContainerRole;
 pub use self::security::{SecurityContext, SecurityLevel, SecurityPolicy, SecurityViolations};
+pub use self::volume::{EmptyDir, EphemeralVolume, PvcVolumeSource, RemoteVolume, Volume};
 use super::{
     Affinity, ConfigMapUse, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption,
     is_default, or_default,
 };
-use crate::service_references::config_maps;
 
 /// The fields of a pod spec that only show dependents or a data directory, or that only a snapshot has. If one of them is malformed, the
 /// object is read without them.
-pub const OPTIONAL_FIELDS: [&str; 8] = [
+pub const OPTIONAL_FIELDS: [&str; 9] = [
     "configMap",
+    "dataMounts",
     "dataVolume",
     "envFrom",
     "projected",
@@ -111,7 +114,7 @@ impl Pod {
 
 /// `spec` of a Pod or a pod template.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", remote = "Self")]
 pub struct PodSpec {
     /// Empty until the pod is bound.
     #[serde(
@@ -265,6 +268,28 @@ pub struct PodSpec {
     pub os: Option<Box<PodOs>>,
 }
 
+impl Serialize for PodSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Moves what the mounts show to the volumes, because the mounts are not retained.
+impl<'de> Deserialize<'de> for PodSpec {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut spec = Self::deserialize(deserializer)?;
+        let containers = spec.containers.iter_mut().chain(&mut spec.init_containers);
+        let mounts: Vec<Mount> = containers
+            .flat_map(|container| std::mem::take(&mut container.volume_mounts))
+            .flatten()
+            .collect();
+        for volume in &mut spec.volumes {
+            volume.apply_mounts(mounts.iter());
+        }
+        Ok(spec)
+    }
+}
+
 impl PodSpec {
     /// Returns whether a serving container can stop as soon as the pod is deleted. Only the containers whose name
     /// `is_included` count.
@@ -287,9 +312,23 @@ impl PodSpec {
             .unwrap_or(0)
     }
 
-    /// Returns whether the pod is a well-known database, broker or cache.
-    pub fn keeps_data(&self) -> bool {
-        role::keeps_data(self.containers.iter().map(|container| container.role))
+    /// Returns the pod's role if it is a well-known database, broker or cache.
+    pub fn data_store(&self) -> Option<ContainerRole> {
+        role::data_store(self.containers.iter().map(|container| container.role))
+    }
+
+    /// Returns the first `emptyDir` volume whose name or path suggests data.
+    pub fn temporary_data_volume(&self) -> Option<&Volume> {
+        self.volumes
+            .iter()
+            .find(|volume| volume.empty_dir.is_some() && self.suggests_data(volume))
+    }
+
+    /// Returns whether the volume's name or path suggests data.
+    pub fn suggests_data(&self, volume: &Volume) -> bool {
+        let containers = self.containers.iter().chain(&self.init_containers);
+        let mounts = containers.flat_map(|container| &container.data_mounts);
+        data_directory::suggests_data(&volume.name, mounts)
     }
 
     /// Returns the name of the pod's scheduler, or an empty string for kube-scheduler's default profile.
@@ -350,6 +389,11 @@ pub struct Container {
     /// The name of the volume with the data directory, if it is a well-known database.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub data_volume: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub data_mounts: Vec<DataMount>,
+    /// Empty once the pod's spec has been read.
+    #[serde(skip)]
+    pub volume_mounts: Vec<Option<Mount>>,
     /// The Services that its environment values and arguments can refer to.
     #[serde(skip)]
     pub services: Vec<ServiceDigest>,
@@ -490,68 +534,6 @@ impl Toleration {
         tolerates_disrupted(&self.key, &self.operator, &self.value, &self.effect)
     }
 }
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Volume {
-    pub name: String,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub persistent_volume_claim: Option<PvcVolumeSource>,
-    /// A generic ephemeral volume. Its PersistentVolumeClaim is named `POD-VOLUME`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub ephemeral: Option<EphemeralVolume>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub empty_dir: Option<EmptyDir>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub host_path: Option<HostPath>,
-    #[serde(default, deserialize_with = "config_maps::mounted", skip_serializing)]
-    pub config_map: Vec<ConfigMapUse>,
-    /// The ConfigMaps among the sources of a projected volume.
-    #[serde(default, deserialize_with = "config_maps::projected", skip_serializing)]
-    pub projected: Vec<ConfigMapUse>,
-}
-
-impl Volume {
-    /// Returns the name of the PersistentVolumeClaim behind this volume of `pod`, if it has one.
-    pub fn claim_name(&self, pod: &Meta) -> Option<String> {
-        match (&self.persistent_volume_claim, &self.ephemeral) {
-            (Some(claim), _) => Some(claim.claim_name.clone()),
-            (None, Some(_)) => Some(format!("{}-{}", pod.name, self.name)),
-            (None, None) => None,
-        }
-    }
-
-    /// Returns whether the volume's data is on the node's disk.
-    pub fn is_on_local_disk(&self) -> bool {
-        self.host_path.is_some()
-            || self
-                .empty_dir
-                .as_ref()
-                .is_some_and(|dir| dir.medium != "Memory")
-    }
-}
-
-/// `emptyDir` of a volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct EmptyDir {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
-    pub medium: String,
-}
-
-/// `persistentVolumeClaim` of a volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct PvcVolumeSource {
-    pub claim_name: String,
-}
-
-/// `ephemeral` of a volume. Only its presence matters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct EphemeralVolume {}
 
 /// A scheduling gate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

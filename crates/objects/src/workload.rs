@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 pub(crate) use self::full_meta::FullMeta;
 pub use self::full_meta::SETTINGS;
 pub use self::template::{
-    HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, TemplateVolume, WorkloadTemplate,
+    HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, WorkloadTemplate,
     WorkloadTemplateMeta,
 };
 use crate::applied_fields::AppliedFields;

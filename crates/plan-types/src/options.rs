@@ -5,6 +5,10 @@ use crate::namespaces::NamespaceExclusions;
 
 /// Planner options. The defaults match the configuration file's defaults.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent options"
+)]
 pub struct PlanOptions {
     /// Which lanes are searched.
     pub coverage: Coverage,

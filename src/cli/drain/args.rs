@@ -89,8 +89,7 @@ pub(in crate::cli) struct DrainArgs {
     /// Skip nodes that are blocked, unreachable or not drained in time, drain the others, and exit with code 5.
     #[arg(long, help_heading = "Findings")]
     pub(super) skip_blocked: bool,
-    /// Refuse to drain if a finding that is not accepted has this severity or worse. The value downtime does not
-    /// include data loss.
+    /// Refuse to drain if a finding that is not accepted has this severity or worse.
     #[arg(
         long,
         value_name = "SEVERITY",
@@ -137,6 +136,12 @@ struct KubectlArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true, help_heading = KUBECTL)]
     force: Option<bool>,
+    /// Accept the loss of a workload's only copy of data that has no persistent volume, and may be a cache.
+    ///
+    /// Scratch directories need no flag. A database's data directory needs --accept with the workload's name.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true, help_heading = KUBECTL)]
+    delete_emptydir_data: Option<bool>,
     /// Seconds that each pod gets to terminate. If negative, the pod's own grace period applies.
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, help_heading = KUBECTL)]
     grace_period: Option<i32>,
@@ -150,10 +155,6 @@ struct KubectlArgs {
     #[arg(long, value_name = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = ["true"], hide_possible_values = true, help_heading = KUBECTL)]
     ignore_daemonsets: Option<String>,
-    /// Has no effect, because Belay always evicts pods with emptyDir volumes.
-    #[arg(long, value_name = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(value_parser = ["true"], hide_possible_values = true, help_heading = KUBECTL)]
-    delete_emptydir_data: Option<String>,
     /// Has no effect, because Belay chooses the size of its lists.
     #[arg(long, value_name = "COUNT", help_heading = KUBECTL)]
     chunk_size: Option<u64>,
@@ -256,6 +257,7 @@ impl DrainArgs {
             fail_on: self.fail_on.severity(),
             restarts: self.accept.iter().any(|text| text == RESTARTS),
             unmanaged_pods: self.kubectl.force == Some(true),
+            temporary_data: self.kubectl.delete_emptydir_data == Some(true),
             workloads: self
                 .accept
                 .iter()

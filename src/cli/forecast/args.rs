@@ -42,7 +42,7 @@ pub(in crate::cli) struct ForecastArgs {
     /// Without names, each node or zone is a separate scenario.
     #[arg(long, value_name = "SCOPE", conflicts_with_all = ["node_pools", "selector", "all", "evictor", "surge"])]
     outage: Option<Scope>,
-    /// Eviction client to assume. Defaults to kubectl.
+    /// Eviction client to assume. Defaults to auto, and to kubectl for named nodes.
     ///
     /// It determines the surge nodes, the timeout, and whether pods are removed after the timeout. auto uses the client
     /// that the node labels identify.
@@ -125,10 +125,10 @@ pub(in crate::cli) struct ForecastArgs {
         help_heading = "Output"
     )]
     pub(super) color: ColorChoice,
-    /// Exit with code 4 for a finding of this severity or worse. Use data-loss, because downtime does not include data
-    /// loss.
+    /// Exit with code 4 for a finding of this severity or worse.
     ///
-    /// The values are listed from the most severe. Uncertain findings count, and accepted findings do not.
+    /// The values are listed from the most severe. downtime includes the loss of stored data, and data-loss adds lost
+    /// pods and Jobs. Uncertain findings count, and accepted findings do not.
     #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
     pub(super) fail_on: Option<Threshold>,
     /// Only warn about input that was not read or rendered.
@@ -296,6 +296,15 @@ impl ForecastArgs {
             client
         } else {
             EvictionClient::default()
+        }
+    }
+
+    /// Returns whether the nodes' labels choose the eviction client. Users drain named nodes themselves, and the labels
+    /// of an assumed cluster only repeat the manifests' selectors.
+    pub(super) fn detects_client(&self) -> bool {
+        match self.evictor {
+            Some(choice) => choice == ClientChoice::Auto,
+            None => self.names.is_empty() && !self.assume_cluster,
         }
     }
 

@@ -16,7 +16,7 @@ use belay_simulate::builder::SavedNodes;
 use belay_snapshot::{Cluster, Ignore, Source};
 use jiff::Timestamp;
 
-use super::args::{ClientChoice, ForecastArgs};
+use super::args::ForecastArgs;
 use crate::cli::UsageError;
 use crate::cli::output::write_err;
 use crate::cli::source::print_warnings;
@@ -103,7 +103,7 @@ pub(super) async fn compute_all(
 
     let forecaster = Forecaster {
         is_client_default: args.is_client_default() && !args.assume_cluster,
-        detects_client: args.evictor == Some(ClientChoice::Auto),
+        detects_client: args.detects_client(),
         query: args.query(),
         installation,
         at: args.input.at,

@@ -155,6 +155,23 @@ async fn fail_on_selects_a_severity_and_all_worse_ones() {
 }
 
 #[tokio::test]
+async fn fail_on_downtime_includes_the_loss_of_stored_data() {
+    let mut forecast = forecast_example("--all").await.unwrap();
+    forecast.findings.truncate(1);
+    let args = parse("--all --fail-on downtime").unwrap();
+
+    for (reason, expected) in [
+        (FindingReason::OnlyCopyLost, 4),
+        (FindingReason::NodeDataLost, 4),
+        (FindingReason::JobInterrupted, 0),
+    ] {
+        forecast.findings[0].reason = reason;
+        forecast.findings[0].severity = reason.severity();
+        assert_eq!(exit_code(&args, &forecast).unwrap(), expected, "{reason:?}");
+    }
+}
+
+#[tokio::test]
 async fn dump_without_pods_does_not_pass_fail_on() {
     let dir = belay_testing::TempDir::new();
     let path = dir.write(
@@ -363,6 +380,18 @@ async fn each_node_is_forecast_with_its_client() {
             "eks: node-3; gke: node-1",
         ),
         (&mixed, "--evictor kured", "kured: node-1 node-2 node-3"),
+        (CLUSTER, "--all", "eks: node-1 node-2 node-3"),
+        (CLUSTER, "--node-pool general", "eks: node-1 node-2 node-3"),
+        (&mixed, "-l !pool", "eks: node-3; gke: node-1"),
+        (
+            &CLUSTER.replacen(
+                &format!("{eks}: general"),
+                "cloud.google.com/gke-nodepool: other",
+                1,
+            ),
+            "--node-pool general,other",
+            "eks: node-2 node-3; gke: node-1",
+        ),
     ] {
         let describe = |forecast: &Forecast| {
             let nodes: Vec<&str> = forecast.nodes.iter().map(|node| &*node.name).collect();
@@ -381,6 +410,12 @@ async fn each_node_is_forecast_with_its_client() {
         );
         assert_eq!(combined.input.premise.is_some(), parts.len() > 1, "{flags}");
     }
+}
+
+#[tokio::test]
+async fn named_nodes_are_drained_by_kubectl() {
+    let forecast = forecast_dump(CLUSTER, "node-1").await;
+    assert_eq!(forecast.client().flag(), "kubectl");
 }
 
 async fn forecast_dump(dump: &str, flags: &str) -> Forecast {

@@ -263,7 +263,7 @@ async fn start_page_shows_the_blockers_and_the_error_until_the_next_result() {
     for expected in [
         "cannot list &lt;pods&gt;",
         "Blocked nodes: node-2",
-        r#"href="kubectl.html#BudgetAllowsNone-StatefulSet_shop_db""#,
+        r#"href="eks.html#BudgetAllowsNone-StatefulSet_shop_db""#,
     ] {
         assert!(page.contains(expected), "{expected}\n{page}");
     }
@@ -281,7 +281,7 @@ async fn names_stay_text() {
         lines[0].ends_with(r#"workload="Deployment/shop/<script>\"} 1\nup 0\\",certain="true"} 1"#),
         "{lines:?}"
     );
-    for path in ["/", "/kubectl.html"] {
+    for path in ["/", "/eks.html"] {
         let page = get(&results, "localhost", path).await.1;
         assert!(page.contains("up 0") && !page.contains("<script"), "{page}");
     }
@@ -303,9 +303,9 @@ async fn page_is_only_for_loopback_clients() {
     }
     let results = results(&served(CLUSTER, "").await.unwrap());
     for (host, path, status) in [
-        ("localhost:8081", "/kubectl.json", 200),
+        ("localhost:8081", "/eks.json", 200),
         ("[::1]:8081", "/", 200),
-        ("127.0.0.1", "/eks.html", 404),
+        ("127.0.0.1", "/gke.html", 404),
         ("localhost.example.com:8081", "/", 403),
     ] {
         assert_eq!(get(&results, host, path).await.0, status, "{host}{path}");

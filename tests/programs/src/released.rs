@@ -29,11 +29,14 @@ pub const FIFTH: Release = Release("d054c16e");
 /// The last release whose `belay drain` pulls no images in advance.
 pub const SIXTH: Release = Release("f7c871e8");
 
+/// The last release whose `belay drain` starts no test pods.
+pub const SEVENTH: Release = Release("6aafeabf");
+
 /// The most recent release. CI builds only this one.
-pub const LATEST: Release = Release("6aafeabf");
+pub const LATEST: Release = Release("6cf3dba2");
 
 /// The releases before [`LATEST`].
-pub(super) const EARLIER: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+pub(super) const EARLIER: [Release; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 /// One dev profile for all releases, so that they share the compiled dependencies that their lock files have in common.
 const PROFILE: [&str; 4] = [

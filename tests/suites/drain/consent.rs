@@ -3,6 +3,7 @@
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::ContainerPort;
 use serde_json::json;
 
 use super::operator::Operator;
@@ -68,6 +69,38 @@ fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
         refused.exits_with(4).await?;
         refused.event("Refused", "PodLeftOnNode").await?;
         scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn data_store_is_never_doubled_and_its_loss_needs_a_flag() {
+    test("store", async |ns: &Namespace| {
+        let node = ns.nodes(1).await?.remove(0);
+        let redis = ns.web("redis").edit(|deployment| {
+            let spec = deployment.spec.template.spec.get_or_insert_default();
+            let ports = spec.containers[0].ports.get_or_insert_default();
+            ports.push(ContainerPort {
+                container_port: 6379,
+                ..ContainerPort::default()
+            });
+        });
+        let (_, pod) = start(redis).await?;
+        ns.nodes(1).await?;
+        let operator = Operator::create(ns).await?;
+
+        let flags = operator.refused_flags(&[&node]).await?;
+        ensure!(
+            flags == ["--delete-emptydir-data", "--accept", "restarts"],
+            "{flags:?}"
+        );
+        let remaining = operator
+            .refused_flags(&[&node, "--accept=restarts"])
+            .await?;
+        ensure!(remaining == ["--delete-emptydir-data"], "{remaining:?}");
+
+        let run = operator.drain_adding(&[&node], &flags).await?;
+        run.exits_with(0).await?;
+        operator.ensure_only_evicted(&pod)
     });
 }
 

@@ -14,7 +14,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use crate::busy_support::{
-    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, RULE, WORKING, ensure_hints, patch_metadata,
+    HELD_AS_BUSY, HELD_UNTIL_CORDON, IDLE, RULE, WORKING, ensure_hints, patch_metadata,
     set_activity, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
@@ -173,8 +173,8 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
             "ARC cleared the job: {}",
             runner.data["status"]
         );
-        // The webhook's live read also finds the pod idle, so Belay retires it.
-        ns.evict(name, HELD_AS_RETIRING).await?;
+        // The webhook's live read also finds the pod idle, so Belay waits to retire it.
+        ns.evict(name, HELD_UNTIL_CORDON).await?;
         ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
         Ok(())
     });

@@ -11,8 +11,8 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, LONG_MAX_BUSY, SHORT_STARTUP_GRACE, SINCE, WORKING,
-    ensure_hints, governed_by, mark, wait_for_hints, worker,
+    HELD_AS_BUSY, HELD_AS_RETIRING, HELD_UNTIL_CORDON, IDLE, LONG_MAX_BUSY, SHORT_STARTUP_GRACE,
+    SINCE, WORKING, ensure_hints, governed_by, mark, wait_for_hints, worker,
 };
 use crate::support::{
     SOON, events, evict_until_allowed, expire_hold, hold_in_phase, holds, ready_since,
@@ -176,6 +176,7 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
     test_with_belay("retire", async |ns: &Namespace| {
         let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
+        ns.cordon(&idle.node).await?;
         ns.wait_for_dry_runs(&idle.name, HELD_AS_RETIRING, SOON)
             .await?;
         let owner = arc.runner(&idle.name).await?.context("no runner")?;
@@ -233,6 +234,32 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
             retired == 1,
             "OwnerRetired was emitted {retired} times: {pod_events:#?}"
         );
+        Ok(())
+    });
+}
+
+/// The webhook cannot tell such a request from a forged one.
+#[test]
+fn eviction_without_a_removal_signal_deletes_no_owner() {
+    test_with_belay("retire-no-signal", async |ns: &Namespace| {
+        let arc = ArcSimulator::start(ns).await?;
+        let (idle, _) = idle_and_busy(ns, &arc, &json!({})).await?;
+
+        ns.evict(&idle.name, HELD_UNTIL_CORDON).await?;
+        ns.eventually("the controller awaits the cordon", SOON, async || {
+            let holds = holds(ns).await?;
+            let is_waiting = |hold: &Value| hold["status"]["reason"] == "AwaitingNodeRemoval";
+            ensure!(holds.iter().any(is_waiting), "{holds:#?}");
+            Ok(())
+        })
+        .await?;
+        ns.evict(&idle.name, HELD_UNTIL_CORDON).await?;
+        let owner = arc.runner(&idle.name).await?.context("no runner")?;
+        ensure!(owner.metadata.deletion_timestamp.is_none());
+
+        ns.cordon(&idle.node).await?;
+        let hold = completed_retirement(ns, &idle).await?;
+        ensure!(hold["status"]["outcome"] == "Retired", "{hold}");
         Ok(())
     });
 }

@@ -484,8 +484,8 @@ fn fix_is_a_command_only_if_it_is_safe() -> anyhow::Result<()> {
         (
             single(&json!({})).service("web"),
             "node-1",
-            "Check first that the application supports a second replica",
-            false,
+            "kubectl annotate deployment web -n apps belay.dev/handover=Auto",
+            true,
         ),
         (db(&[1]), "node-1", "Accept the downtime", false),
         (

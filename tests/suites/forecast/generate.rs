@@ -197,7 +197,7 @@ impl Scenario {
                 name: "unprotected".to_owned(),
                 kind: Kind::StatefulSet,
                 placement: Placement::Stacked,
-                replicas: 1 + rng.below(2),
+                replicas: 2,
                 budget: Budget::Absent,
                 extra: Extra::Plain,
             });

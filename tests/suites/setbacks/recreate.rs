@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Expected, Namespace, PodInfo, Workload};
 
 use crate::setbacks::stage::{A_WHILE, ends_as, explained, held_with, setback};
-use crate::support::{SOON, holds, policy, protected, protected_web};
+use crate::support::{SOON, hold_in_phase, holds, policy, protected, protected_web, restarts};
 
 async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(2).await?;
@@ -38,6 +38,7 @@ async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodI
 fn unready_pod_stops_before_replacement_starts() {
     setback("unready", async |ns: &Namespace| {
         let (web, victim) = running_and_not_ready(ns).await?;
+        ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "strategy Recreate").await?;
         let pods = ns.eventually("the replacement pod exists", SOON, async || {
             let pods = web.pods().await?;
@@ -53,6 +54,27 @@ fn unready_pod_stops_before_replacement_starts() {
             phase.as_deref() != Some("Running"),
             "the old pod still runs while its replacement exists"
         );
+        ends_as(ns, &victim, "HandedOver").await.map(drop)
+    });
+}
+
+/// The webhook cannot tell such a request from a forged one.
+#[test]
+fn eviction_without_a_removal_signal_stops_no_pod() {
+    setback("no-signal", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (web, victim) = protected_web(ns.web("web").recreate(), "").await?;
+
+        held_with(ns, &victim, "waiting for the node to be cordoned").await?;
+        hold_in_phase(ns, &victim, "Active").await?;
+        ns.throughout_and_after_reconcile("the pod runs", "web", A_WHILE, async || {
+            ensure!(restarts(ns, "web").await? == 0, "Belay restarted web");
+            ensure!(web.only_pod().await?.uid == victim.uid);
+            Ok(())
+        })
+        .await?;
+
+        ns.cordon(&victim.node).await?;
         ends_as(ns, &victim, "HandedOver").await.map(drop)
     });
 }

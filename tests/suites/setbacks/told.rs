@@ -134,6 +134,7 @@ fn replica_set_quota_is_reported_and_restart_is_rolled_back() {
             ])
             .ok()
             .await?;
+            ns.cordon(&victim.node).await?;
             held_with(ns, &victim, "belay: holding").await?;
             policy_status_contains(ns, "quota: sets").await?;
             expire_hold(ns, &victim).await?;

@@ -1,6 +1,6 @@
 //! The upgrades from the releases before the latest one. Only the release run builds these commits.
 
-use belay_e2e::programs::released::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
+use belay_e2e::programs::released::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 
 use super::{
     commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots,
@@ -127,4 +127,29 @@ fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_sixth_release()
 #[test]
 fn detached_pods_survive_upgrade_and_rollback_from_sixth_release() {
     detach::upgrade_and_roll_back(SIXTH);
+}
+
+#[test]
+fn holds_and_surges_survive_upgrade_and_rollback_from_seventh_release() {
+    upgrade_and_roll_back(SEVENTH, "is unschedulable");
+}
+
+#[test]
+fn plans_snapshots_and_baselines_are_compatible_with_seventh_release() {
+    exchange_plans_snapshots_and_baselines(SEVENTH);
+}
+
+#[test]
+fn concurrent_commands_with_several_nodes_survive_upgrade_and_rollback_from_seventh_release() {
+    commands::upgrade_and_roll_back_concurrent_commands(SEVENTH);
+}
+
+#[test]
+fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_seventh_release() {
+    restarts::upgrade_and_roll_back(SEVENTH);
+}
+
+#[test]
+fn detached_pods_survive_upgrade_and_rollback_from_seventh_release() {
+    detach::upgrade_and_roll_back(SEVENTH);
 }

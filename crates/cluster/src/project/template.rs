@@ -27,6 +27,8 @@ pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView
         is_pinned_to_node: !spec.node_name.is_empty() || spec.selects_one_node(),
         can_be_pinned: spec.can_be_pinned(),
         has_self_affinity: has_self_affinity(metadata, spec),
+        is_data_store: spec.is_data_store(),
+        has_writable_volume: spec.has_writable_volume(),
         spread: spec.topology_spread_constraints.iter().map(spread).max(),
         grace_period_seconds: spec.termination_grace_period_seconds,
         declared_startup_seconds: spec

@@ -7,7 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink};
+use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink};
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
 use belay_cluster::testing::{self, ApiServer, RecordedRequest, Reply};
@@ -462,6 +462,11 @@ async fn retire_hold_deletes_idle_pod_owner_once() {
     let stage = fixture(pod("runner", &idle())).await;
     stage.sync_pod();
     stage.sync_owner(false);
+    let node = json!({"metadata": {"name": "node-1"}, "spec": {"unschedulable": true}});
+    IndexSink(stage.index()).apply(ObservedNode {
+        view: project::node(&serde_json::from_value(node).unwrap()),
+        at: Clock::wall(),
+    });
     IndexSink(stage.index()).apply(project::hold(&retire_hold()));
     let (requests, _) = stage.reconcile().await;
     assert_eq!(requests[0], DELETE_OWNER);

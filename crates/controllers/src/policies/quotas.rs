@@ -15,7 +15,6 @@ use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use parking_lot::Mutex;
-use serde::Deserialize as _;
 
 /// Returns the API resource of ResourceQuotas.
 pub fn resource() -> ApiResource {
@@ -43,7 +42,7 @@ pub async fn read_spec(
     let object = format!("Pod {namespace}/{name}");
     let pod = with_timeout(object.clone(), pods.get(name)).await?;
 
-    PodSpec::deserialize(&pod.data["spec"]).map_err(|error| ApplyError::Refused {
+    serde_json::from_value(pod.data["spec"].clone()).map_err(|error| ApplyError::Refused {
         object,
         message: error.to_string(),
     })

@@ -32,10 +32,10 @@ use super::rule::{OnBusy, OnIdle, OnUnknown, Rule, State};
 use super::state::{StateInputs, StateReason, Verdict, evaluate_state, is_exempt};
 use super::time::saturating_add;
 use crate::answer::{Allowed, Answer, Held, format_time};
-use crate::drain::Moment;
+use crate::drain::{DEFAULT_ABANDON_AFTER, Moment};
 use crate::evictors::{self, Evictor};
 use crate::hold::{Request, Rules, UNRECORDED_GRACE};
-use crate::node_removal::client_deadline;
+use crate::node_removal::{self, client_deadline};
 use crate::policy::evictor_matches;
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline,
@@ -266,6 +266,10 @@ fn has_deletable_owner(inputs: &StateInputs<'_>) -> bool {
     matches!(inputs.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
 }
 
+fn is_owner_terminating(inputs: &StateInputs<'_>) -> bool {
+    matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating)
+}
+
 /// Returns whether a `Retire` hold has been pending for [`RETIRE_PICKUP_TIMEOUT`].
 fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
     hold.status.phase == Phase::Pending
@@ -293,9 +297,8 @@ impl EvictionCheck<'_> {
         let is_retire_stalled =
             retire_hold.is_some_and(|hold| is_not_picked_up(hold, self.now.wall));
 
-        let is_owner_terminating =
-            matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating);
-        let is_retiring = is_owner_terminating || (retire_hold.is_some() && !is_retire_stalled);
+        let is_retiring =
+            is_owner_terminating(inputs) || (retire_hold.is_some() && !is_retire_stalled);
 
         match self.verdict.state {
             State::Done => Step::Pass(PassReason::Idle),
@@ -469,8 +472,11 @@ impl EvictionCheck<'_> {
 
         let since_last_request = self.now.uptime.saturating_sub(memory.last_request);
         let is_same_drain = since_last_request < DRAIN_ABANDONED_AFTER.unsigned_abs();
-        // No annotation separates two recoveries. After a long pause in the requests, only the EvictionHold preserves
-        // the deadline.
+        // No annotation separates two attempts to retire a pod, or two recoveries. After a long pause in the requests,
+        // only the EvictionHold preserves the deadline.
+        if reason == HoldReason::Retire {
+            return since_last_request < DEFAULT_ABANDON_AFTER.unsigned_abs();
+        }
         if self.facts.rule.spec.wait_for.is_recovery() {
             return is_same_drain;
         }
@@ -560,6 +566,12 @@ impl EvictionCheck<'_> {
                 OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
                 OwnerLookup::Missing | OwnerLookup::NotConfigured => "the pod's owner".to_owned(),
             };
+            if self.facts.node == NodeDrain::None && !is_owner_terminating(inputs) {
+                let awaited =
+                    format!("waiting for the node to be cordoned before {owner} is deleted");
+                return (node_removal::AWAITED, awaited);
+            }
+
             let awaited = format!(
                 "waiting for the deletion of {owner} to remove the pod without losing a job"
             );

@@ -33,6 +33,10 @@ impl NodeDrain {
         }
     }
 
+    pub(super) fn has_removal_signal(self) -> bool {
+        !matches!(self, Self::None | Self::Unknown)
+    }
+
     pub(super) fn is_due(self, now: Timestamp) -> bool {
         self.deadline().is_some_and(|deadline| now >= deadline)
     }

@@ -19,6 +19,7 @@
 use jiff::Timestamp;
 
 use super::situation::{self, Replacement, Situation, Workload};
+use crate::node_removal;
 use crate::view::{PodPhase, PodView, Strategy};
 
 /// What a hold is waiting for.
@@ -32,6 +33,8 @@ pub enum Awaited<'a> {
     Rollout,
     /// The Deployment is about to be restarted.
     Restart,
+    /// A restart would stop the pod first, and its node has no removal signal.
+    NodeRemoval,
     /// The workload is about to be scaled up.
     Surge,
     /// The pod is about to be detached.
@@ -91,19 +94,27 @@ fn awaited_from_rollout<'a>(workload: &Workload<'a>, now: Timestamp) -> Awaited<
     Awaited::Rolling(situation::most_advanced(workload, states))
 }
 
-impl<'a> From<Situation<'a>> for Awaited<'a> {
-    fn from(situation: Situation<'a>) -> Self {
+impl<'a> Awaited<'a> {
+    /// Returns what the hold of a Restart handover is waiting for.
+    pub(super) fn for_restart(
+        workload: &Workload<'_>,
+        victim: &PodView,
+        situation: Situation<'a>,
+    ) -> Self {
+        // The webhook does not authenticate its callers by default, so a request alone must not cause an outage.
+        let stops_pod = workload.deployment.strategy == Strategy::Recreate;
         match situation {
             Situation::Served { .. } => Self::Turn,
             Situation::Unobserved => Self::Unobserved,
             Situation::Rolling(replacement) => Self::Rolling(replacement),
             Situation::Settling => Self::Rollout,
+            Situation::Steady if stops_pod && !workload.has_removal_signal(victim) => {
+                Self::NodeRemoval
+            }
             Situation::Steady => Self::Restart,
         }
     }
-}
 
-impl<'a> Awaited<'a> {
     /// Returns the replacement pod, if the hold is waiting for one that exists.
     pub(super) fn pod(&self) -> Option<&'a PodView> {
         match self {
@@ -143,6 +154,7 @@ impl<'a> Awaited<'a> {
             Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.reason(),
             Self::Rollout => "ReleaseUnderWay",
             Self::Restart => "AwaitingRestart",
+            Self::NodeRemoval => node_removal::AWAITED,
             Self::Surge => "AwaitingSurge",
             Self::Detach => "AwaitingDetach",
             Self::Turn => "AwaitingTurn",
@@ -176,6 +188,9 @@ impl<'a> Awaited<'a> {
                 )
             }
             Self::Restart => format!("waiting for Belay to restart {name} to replace this pod"),
+            Self::NodeRemoval => format!(
+                "waiting for the node to be cordoned, because a restart of {name} stops this pod first (strategy Recreate)"
+            ),
             Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
             Self::Detach => {
                 format!("waiting for Belay to detach this pod, so that {name} starts a replacement")

@@ -23,6 +23,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::awaited::Awaited;
 use super::hold_status::{
     POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event,
     is_abandoned, release, update_waiting_status, with_node_removal_canceled,
@@ -127,6 +128,10 @@ struct RestartHandover<'a> {
 }
 
 impl RestartHandover<'_> {
+    fn awaited(&self) -> Awaited<'_> {
+        Awaited::for_restart(self.workload, self.victim, self.situation.clone())
+    }
+
     /// Ends the hold if a replacement is available, the deadline has passed or the drain was abandoned. An abandoned
     /// drain does not end it while a rollout is replacing the pod, and has neither an obstacle nor a stall.
     fn end(&self, plan: &mut Plan) -> Option<Vec<Action>> {
@@ -181,7 +186,7 @@ impl RestartHandover<'_> {
         let is_stale = deployment.revision < hold.status.from_revision;
         let needs_restart = reverted || hold.status.restarted_at.is_none();
         let can_restart =
-            self.situation == Situation::Steady && self.unsupported.is_none() && !template_changed;
+            self.awaited() == Awaited::Restart && self.unsupported.is_none() && !template_changed;
         if needs_restart && can_restart && !is_stale {
             // With Recreate, the restart stops the pod first and without an eviction, so Belay must check the budgets.
             let budget_allows = self
@@ -209,7 +214,7 @@ impl RestartHandover<'_> {
         } else {
             None
         };
-        let awaited = self.situation.clone().into();
+        let awaited = self.awaited();
         let denial = Held::awaiting(
             self.workload,
             self.victim,

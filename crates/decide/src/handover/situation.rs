@@ -215,6 +215,15 @@ impl<'a> Workload<'a> {
         node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
     }
 
+    /// Returns whether the pod's node has a hard removal signal. Unlike `leaving_nodes`, this ignores holds.
+    pub(super) fn has_removal_signal(&self, pod: &PodView) -> bool {
+        let removal = pod
+            .node
+            .as_deref()
+            .and_then(|node| self.node_removals.get(node));
+        removal.is_some_and(|removal| !removal.soft)
+    }
+
     /// Returns whether `node` is set, and is not being removed.
     pub(super) fn is_stable_node(&self, node: Option<&str>) -> bool {
         node.is_some_and(|node| !self.leaving_nodes.contains(node))

@@ -38,9 +38,10 @@ impl fmt::Display for Skip {
     }
 }
 
-pub fn settings() -> Settings {
+pub fn settings(deployment: &DeploymentView) -> Settings {
     Settings {
         mode: Mode::Detach,
+        is_blanket: !policy::is_opted_in(deployment.handover.as_deref()),
         ..Settings::default()
     }
 }
@@ -48,7 +49,25 @@ pub fn settings() -> Settings {
 /// Checks whether the workload's pods can be handed over.
 pub fn check(workload: &Workload<'_>) -> Result<(), Skip> {
     check_spec(workload.deployment)?;
-    workload.supported(&settings()).map_err(Skip::Unsupported)
+    let settings = settings(workload.deployment);
+    workload.supported(&settings).map_err(Skip::Unsupported)
+}
+
+/// Like [`check`], for a handover that has started.
+pub fn check_ongoing(workload: &Workload<'_>) -> Result<(), Skip> {
+    let mut pods = workload.pods.iter();
+    let runs_twice = pods.any(|pod| pod.is_active() && pod.is_detached());
+    match check(workload) {
+        // The handover returns a detached pod to its ReplicaSet, which then deletes it.
+        Err(Skip::Unsupported(Unsupported::ZeroReplicas)) => Ok(()),
+        // A pause would prolong the overlap. No further pod is detached.
+        Err(Skip::Unsupported(Unsupported::DataStore | Unsupported::WritableVolume))
+            if runs_twice =>
+        {
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 /// Checks the conditions that `belay drain` has in addition to those of the controller.
@@ -113,7 +132,7 @@ pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], now: Timestamp
     };
     let protection = Protection {
         source: Source::Default,
-        settings: settings(),
+        settings: settings(workload.deployment),
     };
     let input = Input {
         workload: Some(workload),

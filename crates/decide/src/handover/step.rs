@@ -17,7 +17,7 @@ pub fn awaited<'a>(
     now: Timestamp,
 ) -> Awaited<'a> {
     match mode {
-        Mode::Restart => situation(workload, victim, now).into(),
+        Mode::Restart => Awaited::for_restart(workload, victim, situation(workload, victim, now)),
         Mode::Scale => scale::awaited(workload, victim, now),
         Mode::Detach => detach::awaited(workload, victim, is_requested, now),
     }

@@ -51,6 +51,9 @@ pub struct Settings {
     pub ignore_evictors: Vec<String>,
     /// The methods that the Helm values disable. No policy can override this.
     pub disabled: Vec<Mode>,
+    /// Neither the workload's own annotation nor a policy's `targetRef` requests the handover, so the workload's owner
+    /// may not know of it.
+    pub is_blanket: bool,
 }
 
 impl Default for Settings {
@@ -68,6 +71,7 @@ impl Default for Settings {
             field_manager: None,
             ignore_evictors: Vec::new(),
             disabled: Vec::new(),
+            is_blanket: false,
         }
     }
 }

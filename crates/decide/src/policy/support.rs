@@ -23,6 +23,9 @@ pub fn supported(
     let runs_alongside = deployment.strategy != Strategy::Recreate;
     if runs_alongside {
         check_other_node_possible(deployment, settings, exclusive_claim)?;
+        if settings.is_blanket {
+            check_second_copy(deployment)?;
+        }
     }
 
     match settings.mode {
@@ -32,6 +35,19 @@ pub fn supported(
         Mode::Restart => supports_restart(deployment, autoscaler),
         Mode::Scale => supports_scale(deployment, autoscaler),
     }
+}
+
+/// Checks that a second copy of a pod cannot damage the workload's data. Otherwise only its owner can allow one.
+pub fn check_second_copy(deployment: &DeploymentView) -> Result<(), Unsupported> {
+    let template = deployment.template;
+    if template.is_data_store {
+        return Err(Unsupported::DataStore);
+    }
+    // Several replicas already share their volumes.
+    if template.has_writable_volume && deployment.replicas == 1 {
+        return Err(Unsupported::WritableVolume);
+    }
+    Ok(())
 }
 
 /// Checks that the method is enabled, and that the workload's kind can use it.

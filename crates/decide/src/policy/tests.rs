@@ -113,6 +113,84 @@ fn most_specific_source_takes_precedence() {
 }
 
 #[test]
+fn second_copy_of_a_pod_with_data_needs_its_owner() {
+    struct Consent<'a> {
+        name: &'a str,
+        annotation: Option<&'a str>,
+        policies: &'a [&'a PolicyView],
+        is_given: bool,
+    }
+    let default = DefaultPolicy {
+        enabled: true,
+        namespaces: vec!["*".into()],
+        settings: Settings::default(),
+    };
+    let selector = policy("selector", 1, false);
+    let target_ref = policy("target", 1, true);
+    let consents = [
+        Consent {
+            name: "the default policy",
+            annotation: None,
+            policies: &[],
+            is_given: false,
+        },
+        Consent {
+            name: "a selector",
+            annotation: None,
+            policies: &[&selector],
+            is_given: false,
+        },
+        Consent {
+            name: "a selector and a mistyped annotation",
+            annotation: Some("yes"),
+            policies: &[&selector],
+            is_given: false,
+        },
+        Consent {
+            name: "a selector and the annotation",
+            annotation: Some("Auto"),
+            policies: &[&selector],
+            is_given: true,
+        },
+        Consent {
+            name: "a targetRef",
+            annotation: None,
+            policies: &[&target_ref],
+            is_given: true,
+        },
+    ];
+
+    let mut store = deployment("shop", "db");
+    store.template.is_data_store = true;
+    let mut writer = deployment("shop", "git");
+    writer.template.has_writable_volume = true;
+
+    for (mut target, reason) in [
+        (store, Unsupported::DataStore),
+        (writer, Unsupported::WritableVolume),
+    ] {
+        for consent in &consents {
+            target.handover = consent.annotation.map(str::to_owned);
+            let protection = protection(&target, consent.policies, &default, None).unwrap();
+            let refusal = supported(&target, &protection.settings, None, None).err();
+            let expected = (!consent.is_given).then_some(reason);
+            assert_eq!(refusal, expected, "{}", consent.name);
+        }
+    }
+}
+
+#[test]
+fn replicas_that_already_share_a_volume_need_no_consent() {
+    let mut target = deployment("shop", "web");
+    target.replicas = 2;
+    target.template.has_writable_volume = true;
+    assert_eq!(check_second_copy(&target), Ok(()));
+
+    target.template.is_data_store = true;
+    assert_eq!(check_second_copy(&target), Err(Unsupported::DataStore));
+}
+
+#[test]
 fn policy_precedence_is_target_ref_then_age_then_name() {
     let (selector, young, old, twin) = (
         policy("a", 1, false),

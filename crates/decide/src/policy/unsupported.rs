@@ -48,7 +48,15 @@ pub enum Unsupported {
     /// A required pod affinity by hostname selects the workload's own pods, so a replacement pod must join the old pod.
     /// Make the affinity preferred. If it also selects pods on other nodes, set `onBlocked: Wait`.
     SelfAffinity,
+    /// The pod's image or port shows a database, broker or cache, and a second copy can split its data. If two copies
+    /// can run together, opt in with the workload's annotation or a policy's `targetRef`.
+    DataStore,
+    /// The only pod can write to a claim, a network volume or a `hostPath` volume, and a second copy can corrupt that
+    /// data. Mount the volume read-only. If two copies can run together, opt in as for `DataStore`.
+    WritableVolume,
 }
+
+const CONSENT: &str = "accept the restart, unless the application supports two concurrent copies and can have belay.dev/handover: Auto";
 
 impl Unsupported {
     /// Returns whether this reason also ends the existing holds of every method, because a user no longer wants the
@@ -79,6 +87,8 @@ impl Unsupported {
             Self::ReadWriteOnceVolume => "ReadWriteOnceVolume",
             Self::PinnedToNode => "PinnedToNode",
             Self::SelfAffinity => "SelfAffinity",
+            Self::DataStore => "DataStore",
+            Self::WritableVolume => "WritableVolume",
         }
     }
 
@@ -131,6 +141,10 @@ impl Unsupported {
             Self::SelfAffinity => "a required pod affinity keeps a replacement pod on the old pod's node; make the \
                  affinity preferred, or set onBlocked: Wait if it also selects pods on other nodes"
                 .to_owned(),
+            Self::DataStore => format!("the pod is a data store, and a second copy can split its data; {CONSENT}"),
+            Self::WritableVolume => {
+                format!("the only pod has a writable volume, whose data a second copy can corrupt; {CONSENT}")
+            }
             Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no surge pod can be added; \
                  remove its autoscaling.keda.sh/paused or paused-replicas annotation"
                 .to_owned(),

@@ -16,6 +16,10 @@ pub struct TemplateView {
     /// A required pod affinity selects the template's own pods on the same node. While one of them runs, a replacement
     /// cannot start on a node that has none, even on a new node.
     pub has_self_affinity: bool,
+    /// The pod is a well-known database, broker or cache.
+    pub is_data_store: bool,
+    /// The pod can write to a claim, a network volume or a `hostPath` volume.
+    pub has_writable_volume: bool,
     /// The strictest of the topology spread constraints.
     pub spread: Option<Spread>,
     /// `terminationGracePeriodSeconds`.
@@ -37,7 +41,8 @@ impl TemplateView {
     /// Describes the properties that make a handover lose requests, each with its fix. `subject` is the pod or workload.
     pub fn warnings(self, subject: &str) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.lacks_pre_stop_hook {
+        // During a sleep, the replacement of an evicted pod already writes to the same volume.
+        if self.lacks_pre_stop_hook && !self.has_writable_volume {
             warnings.push(format!(
                 "{subject} has no preStop hook that delays its serving containers, so a few requests can fail when the \
                  old pod stops; add lifecycle.preStop.sleep.seconds: 5"

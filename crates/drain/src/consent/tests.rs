@@ -7,11 +7,14 @@ fn consent(accepted: &[&str]) -> AcceptFlags {
     AcceptFlags {
         fail_on: if accepted.contains(&"blocked") {
             Severity::Blocked
+        } else if accepted.contains(&"downtime") {
+            Severity::Downtime
         } else {
             Severity::DataLoss
         },
         restarts: accepted.contains(&"restarts"),
         unmanaged_pods: accepted.contains(&"force"),
+        temporary_data: accepted.contains(&"emptydir"),
         overridden: Vec::new(),
         workloads: accepted
             .iter()
@@ -21,6 +24,12 @@ fn consent(accepted: &[&str]) -> AcceptFlags {
     }
 }
 
+fn possible_cache() -> Finding {
+    let mut finding = finding("StatefulSet/shop/db", OnlyCopyLost, Course::Other);
+    finding.impact.may_be_cache = true;
+    finding
+}
+
 #[test]
 fn each_flag_accepts_only_its_findings() {
     let db = |reason, course| finding("StatefulSet/shop/db", reason, course);
@@ -28,7 +37,7 @@ fn each_flag_accepts_only_its_findings() {
         accepted: true,
         ..finding
     };
-    let all = ["restarts", "force", "blocked", "shop/db"];
+    let all = ["restarts", "force", "emptydir", "blocked", "shop/db"];
     let table: Vec<(&str, Finding, &[&str])> = vec![
         (
             "a restart",
@@ -54,6 +63,16 @@ fn each_flag_accepts_only_its_findings() {
             "a lost quorum",
             db(QuorumLost, Course::Other),
             &["blocked", "shop/db"],
+        ),
+        (
+            "a database's only copy",
+            db(OnlyCopyLost, Course::Other),
+            &["blocked", "shop/db"],
+        ),
+        (
+            "data that may be a cache",
+            possible_cache(),
+            &["emptydir", "blocked", "shop/db"],
         ),
         (
             "a Job",
@@ -88,6 +107,19 @@ fn each_flag_accepts_only_its_findings() {
             .filter(|flag| consent(&[flag]).accepts(&finding))
             .collect();
         assert_eq!(accepting, expected, "{name}");
+    }
+}
+
+#[test]
+fn fail_on_downtime_accepts_lost_work_but_no_lost_data() {
+    for (reason, is_accepted) in [
+        (JobInterrupted, true),
+        (OnlyCopyLost, false),
+        (NodeDataLost, false),
+    ] {
+        let finding = finding("StatefulSet/shop/db", reason, Course::Other);
+        let flags = consent(&["downtime"]);
+        assert_eq!(flags.accepts(&finding), is_accepted, "{reason:?}");
     }
 }
 
@@ -137,6 +169,10 @@ fn printed_flags_are_the_narrowest() {
             "--accept restarts --accept shop/db --accept NAMESPACE/NAME (insert the name, quoted for your shell)",
         ),
         (&[&restart, &cache], "--accept restarts"),
+        (
+            &[&restart, &possible_cache()],
+            "--accept restarts --delete-emptydir-data",
+        ),
         (&[&restart, &quorum], "--accept shop/db"),
         (
             &[&quorum, &cache, &bare],

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_decide::action::Action;
 use belay_decide::handover::plan::Plan;
 use belay_decide::handover::{Workload, standalone};
-use belay_decide::policy::{Mode, Unsupported};
+use belay_decide::policy::Mode;
 use belay_decide::policy_status::trial::first_write;
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{ObjectRef, STALL_WAIT};
@@ -200,11 +200,8 @@ impl Handover {
             }
         }
 
-        match standalone::check(workload) {
-            // With zero replicas, the handover returns a detached pod to its ReplicaSet, which then deletes it.
-            Ok(()) | Err(standalone::Skip::Unsupported(Unsupported::ZeroReplicas)) => {
-                standalone::reconcile(workload, &mut self.holds, now)
-            }
+        match standalone::check_ongoing(workload) {
+            Ok(()) => standalone::reconcile(workload, &mut self.holds, now),
             Err(why) => {
                 self.obstacle = Some(format!("its handover cannot continue: {why}"));
                 Plan::default()
@@ -301,7 +298,7 @@ fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError
     let trial = cx.cache.with_deployment(id, |workload| {
         first_write(
             workload,
-            &standalone::settings(),
+            &standalone::settings(workload.deployment),
             Mode::Detach,
             cx.server_time(),
         )

@@ -12,7 +12,6 @@ fn screen(findings: &[Finding]) -> String {
         )),
         by_webhook: false,
         has_service: number > 9,
-        keeps_data: number == 28,
     };
     let mut page = Page::new(Some(80), false);
     write_control_plane(
@@ -101,16 +100,6 @@ fn pinned_pod_is_down_until_its_node_returns() {
     assert!(text.contains("until its node returns: shop/db\n"), "{text}");
     assert!(
         text.contains("while they restart: shop/cache (40 s)"),
-        "{text}"
-    );
-}
-
-#[test]
-fn prompt_marks_the_handover_of_a_data_store() {
-    let words: Vec<String> = screen(&[]).split_whitespace().map(str::to_owned).collect();
-    let text = words.join(" ");
-    assert!(
-        text.contains("split the data of cert-manager/cert-manager-cainjector-28."),
         "{text}"
     );
 }

@@ -282,11 +282,6 @@ fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
 
     let rows: Vec<Row> = handovers.iter().map(handover_row).collect();
     page.table(&["NODE", "POD", "BY", "SERVICE"], "", &rows);
-    for name in prompt::handover_names(handovers, |handover| handover.keeps_data) {
-        page.bullet(&format!(
-            "{name} keeps data, which two copies would split. See --skip-handover."
-        ));
-    }
 }
 
 fn handover_row(handover: &PlannedHandover) -> Row {

@@ -153,7 +153,7 @@ fn daemon_set_belongs_on_a_node_that_it_selects_and_tolerates() {
         )
         .unwrap();
         assert_eq!(
-            belongs_on(&PodSpec::deserialize(&template).unwrap(), &node),
+            belongs_on(&serde_json::from_value(template.clone()).unwrap(), &node),
             belongs,
             "{template} {taint:?}"
         );

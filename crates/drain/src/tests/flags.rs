@@ -129,6 +129,7 @@ impl Flags {
             fail_on: self.fail_on,
             restarts: self.accepts_restarts(),
             unmanaged_pods: self.force,
+            temporary_data: false,
             workloads: workloads.map(ToString::to_string).collect(),
             overridden: query.overridden.clone(),
         };

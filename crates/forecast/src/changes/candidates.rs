@@ -12,7 +12,7 @@ use super::overlaps::{Overlaps, required_pods};
 use super::{BudgetField, Change};
 use crate::facts::{Facts, Workload, WorkloadKind};
 use crate::findings::SHORTAGES;
-use crate::fixes::risk_of_second_replica;
+use crate::fixes::{evidence_for_second_replica, risk_of_second_replica};
 use crate::inventory::Inventory;
 use crate::query::{OutageScope, Query};
 use crate::report::{BelayState, FindingReason};
@@ -309,17 +309,18 @@ impl Candidates<'_> {
         !inventory.is_budget_managed(budget) && inventory.budget(budget).pods.iter().all(is_kept)
     }
 
-    /// Returns a second replica for a scalable workload with a minimum of one, unless the input shows that it would
-    /// harm the application.
+    /// Returns a second replica for a scalable workload with a minimum of one, if the input shows that the workload
+    /// supports it.
     fn second_replica(&self) -> Option<Change> {
         let facts = self.facts();
-        let is_safe = risk_of_second_replica(self.inventory, self.workload).is_none();
+        let is_safe = evidence_for_second_replica(self.inventory, self.workload).is_some()
+            && risk_of_second_replica(self.inventory, self.workload).is_none();
         let is_scalable = facts.kind.resource().is_some()
             && !facts.is_inferred
             && facts
                 .autoscaler
                 .as_ref()
-                .is_none_or(|autoscaler| !autoscaler.is_paused);
+                .is_none_or(|autoscaler| !autoscaler.is_paused && autoscaler.maximum > 1);
         let is_single =
             facts.min_replicas().or(facts.replicas) == Some(1) && facts.replicas != Some(0);
 

@@ -7,6 +7,7 @@ use belay_decide::policy::HANDOVER_ANNOTATION;
 use belay_objects::{IntOrText, LabelSelector, PodDisruptionBudgetSpec, RelatedKind};
 use belay_simulate::drain::BudgetIndex;
 
+use super::opt_in_notes::opt_in_advice;
 use super::trial::spread_constraint;
 use super::{BudgetField, Change};
 use crate::facts::{Autoscaler, OPT_IN, Workload};
@@ -93,7 +94,7 @@ pub(super) fn can_annotate(inventory: &Inventory<'_>, workload: usize) -> bool {
 }
 
 fn needs_opt_in_document(inventory: &Inventory<'_>, workload: usize) -> bool {
-    !inventory.workloads[workload].has_opted_in && !can_annotate(inventory, workload)
+    opt_in_advice(inventory, workload).is_none() && !can_annotate(inventory, workload)
 }
 
 /// Returns the document that adds the handover annotation.
@@ -209,17 +210,14 @@ fn of_workload(workload: &Workload, spec: Vec<String>) -> Option<Patch> {
     })
 }
 
-/// Returns the patch that raises the minimum of a workload's autoscaler to two, and its maximum if that is lower.
+/// Returns the patch that raises the minimum of a workload's autoscaler to two.
 fn raise_minimum(workload: &Workload, autoscaler: &Autoscaler) -> Patch {
     let field = if autoscaler.kind == RelatedKind::ScaledObject {
         "ReplicaCount"
     } else {
         "Replicas"
     };
-    let mut spec = vec![format!("min{field}: 2")];
-    if autoscaler.maximum < 2 {
-        spec.push(format!("max{field}: 2"));
-    }
+    let spec = vec![format!("min{field}: 2")];
 
     // The input lacks an autoscaler's labels, which can be the only sign of its manager.
     let advice = match &autoscaler.manager {

@@ -5,16 +5,13 @@
 use belay_decide::policy::HANDOVER_ANNOTATION;
 use belay_simulate::drain::BudgetIndex;
 
+use super::opt_in_notes::{TWO_COPIES, handover_notes, opt_in_advice};
 use super::{BudgetField, Change, NEW_MAX_UNAVAILABLE, manifest};
 use crate::facts::OPT_IN;
 use crate::fixes::{self, safe};
 use crate::inventory::Inventory;
 use crate::report::{BelayState, OptIn};
 
-const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.\n\
-                                    # It does not if it keeps sessions or other state in memory, or runs scheduled work.";
-const TWO_COPIES: &str =
-    "# A handover briefly runs two copies, which can split data or do a job twice.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
                               # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
 const ADD_OBJECTS: &str = "# Merge or add these objects, or set the equivalent chart values:";
@@ -25,17 +22,6 @@ const REPLACE_MEMBERS: &str =
 
 /// Returns the text of a fix.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
-    let text = render_changes(inventory, fix);
-    // What rules out a second replica can rule out a handover too, and only the user knows.
-    if let [Change::OptIn { workload }] = fix
-        && let Some(risk) = fixes::risk_of_second_replica(inventory, *workload)
-    {
-        return format!("{}\n{text}", fixes::comment(risk));
-    }
-    text
-}
-
-fn render_changes(inventory: &Inventory<'_>, fix: &[Change]) -> String {
     let commands: Option<Vec<String>> =
         fix.iter().map(|change| change.command(inventory)).collect();
     if let Some(commands) = commands {
@@ -95,7 +81,7 @@ pub(super) fn title(fix: &[Change]) -> String {
 impl Change {
     fn title(&self) -> &'static str {
         match self {
-            Self::AddReplica { .. } => "a second replica (if supported)",
+            Self::AddReplica { .. } => "a second replica",
             Self::Spread { .. } => "a topology spread constraint",
             Self::CreateBudget { .. } => "a budget",
             Self::PatchBudget { .. } => "a changed budget",
@@ -116,13 +102,10 @@ impl Change {
             Self::DeleteBudgets { deleted, kept } => {
                 Some(delete_budgets(inventory, deleted, *kept))
             }
-            Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => {
-                Some(install_webhook())
-            }
-            Self::OptIn { workload } => {
+            Self::OptIn { workload } => opt_in_advice(inventory, *workload).or_else(|| {
                 let command = annotate(inventory, *workload)?;
                 Some(format!("{}\n{command}", handover_notes(inventory.belay)))
-            }
+            }),
             Self::AwaitJob { workload } => Some(await_job(inventory, *workload)),
         }
     }
@@ -131,7 +114,9 @@ impl Change {
     /// part of a fix is not safe to run alone.
     fn note(&self, inventory: &Inventory<'_>) -> Option<String> {
         match self {
-            Self::AddReplica { .. } => Some(CHECK_SECOND_REPLICA.to_owned()),
+            Self::AddReplica { workload } => {
+                fixes::evidence_for_second_replica(inventory, *workload).map(fixes::comment)
+            }
             Self::AllowRestart { .. } => Some(STOPS_ONLY_POD.to_owned()),
             Self::Spread { workload, .. } if inventory.workloads[*workload].is_stateful_set() => {
                 Some(REPLACE_MEMBERS.to_owned())
@@ -140,8 +125,8 @@ impl Change {
                 Some(describe_new_budget(inventory, *workload))
             }
             Self::Spread { .. } | Self::CreateBudget { .. } | Self::PatchBudget { .. } => None,
-            Self::OptIn { workload } if inventory.workloads[*workload].has_opted_in => {
-                Some(install_webhook())
+            Self::OptIn { workload } if let Some(advice) = opt_in_advice(inventory, *workload) => {
+                Some(advice)
             }
             Self::OptIn { workload } if !manifest::can_annotate(inventory, *workload) => {
                 Some(handover_notes(inventory.belay))
@@ -263,24 +248,9 @@ fn delete_budgets(inventory: &Inventory<'_>, deleted: &[BudgetIndex], kept: Budg
     )
 }
 
-fn install_webhook() -> String {
-    format!(
-        "# Install the Belay webhook. The workload has opted in to handovers, which need it.\n{TWO_COPIES}"
-    )
-}
-
-/// Returns the comments that must precede an opt-in.
-pub fn handover_notes(belay: BelayState) -> String {
-    if belay == BelayState::NotInstalled {
-        format!("# Install the Belay webhook first\n{TWO_COPIES}")
-    } else {
-        TWO_COPIES.to_owned()
-    }
-}
-
-/// Returns the opt-in of a workload, without comments. `None` if it already has one.
+/// Returns the opt-in of a workload, without comments. `None` if it gets only [advice](opt_in_advice).
 pub(super) fn opt_in(inventory: &Inventory<'_>, workload: usize) -> Option<OptIn> {
-    if inventory.workloads[workload].has_opted_in {
+    if opt_in_advice(inventory, workload).is_some() {
         return None;
     }
     match annotate(inventory, workload) {

@@ -1,7 +1,7 @@
 //! Tries the fixes of each finding in order, until one works.
 //!
 //! One simulation tries one fix for every finding, together with the fixes that already passed. A fix passes if its
-//! finding disappears, and no finding of the same or a higher severity appears. A new finding counts against the fixes
+//! finding disappears, and neither a loss of stored data nor a finding of the same or a higher severity appears. A new finding counts against the fixes
 //! of its own workload. If that workload has none, the batch is halved until the cause is alone.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -154,7 +154,9 @@ fn mark_preventable(finding: &mut Finding, inventory: &Inventory<'_>) {
         return;
     };
     finding.opt_in = opt_in(inventory, workload);
-    finding.impact.is_preventable = true;
+    // A workload with a known risk gets no opt-in, so the webhook would not protect it.
+    finding.impact.is_preventable =
+        finding.opt_in.is_some() || inventory.workloads[workload].has_opted_in;
     finding.impact.is_preventable_by_drain =
         matches!(inventory.workloads[workload].standalone, Some(Ok(_)));
 }
@@ -293,9 +295,9 @@ impl<'a> FixSearch<'a> {
             .map(|(reason, severity)| (*reason, *severity))
     }
 
-    /// Returns the worst finding that the latest simulation added to a workload, or made more severe.
-    fn worst_added(&self, workload: &str) -> Option<(Severity, FindingReason)> {
-        let is_new = |(reason, severity): &(FindingReason, Severity)| {
+    /// Returns the findings that the latest simulation added to a workload, or made more severe.
+    fn added(&self, workload: &str) -> impl Iterator<Item = (Severity, FindingReason)> {
+        let is_new = move |(reason, severity): &(FindingReason, Severity)| {
             self.before
                 .get(&(workload, *reason))
                 .is_none_or(|before| severity < before)
@@ -303,7 +305,6 @@ impl<'a> FixSearch<'a> {
         self.found(workload)
             .filter(is_new)
             .map(|(reason, severity)| (severity, reason))
-            .min()
     }
 
     /// Returns why the fix does not help its own workload.
@@ -314,9 +315,9 @@ impl<'a> FixSearch<'a> {
             severity,
             ..
         } = &self.findings[attempt.finding];
-        if let Some((worst, added)) = self.worst_added(workload)
-            && worst <= *severity
-        {
+        let is_harmful =
+            |(worst, added): &(Severity, FindingReason)| worst <= severity || added.destroys_data();
+        if let Some((_, added)) = self.added(workload).filter(is_harmful).min() {
             return Some(format!("the workload gets {added:?}"));
         }
 
@@ -348,7 +349,7 @@ impl<'a> FixSearch<'a> {
             .keys()
             .map(|id| &**id)
             .filter(|name| !changed.contains(name))
-            .filter_map(|name| self.worst_added(name).map(|worst| (worst, name)))
+            .filter_map(|name| self.added(name).min().map(|worst| (worst, name)))
             .min()?;
         Some(SideEffect {
             severity,

@@ -6,6 +6,7 @@ use belay_simulate::drain::{Admission, DrainState, PodIndex};
 
 use super::{Description, Findings, Occurrences, SHORTAGES};
 use crate::estimates::ExpectedOutage;
+use crate::facts::OnlyCopy;
 use crate::facts::{Storage, Workload};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
@@ -157,6 +158,7 @@ impl FindingDraft<'_> {
             course: self.course(),
             awaits_node: self.outage.is_none() && self.awaits_node(),
             can_finish: self.can_finish(),
+            may_be_cache: self.may_be_cache(),
             is_immediate: occurrences.is_immediate,
             total_seconds: occurrences.total_seconds,
             expected_total_seconds: self.expected().map(|outage| outage.total),
@@ -180,6 +182,18 @@ impl FindingDraft<'_> {
         let limit = self.occurrences.longest_downtime()?;
         let expected = self.expected().map(|outage| outage.longest);
         Some(Estimate::new(expected, limit))
+    }
+
+    fn may_be_cache(&self) -> bool {
+        // Whoever closed a budget that the run overrides can have protected this data.
+        if self.reason != FindingReason::OnlyCopyLost || self.workload().overrides_budgets {
+            return false;
+        }
+        let mut copies = self
+            .pods()
+            .filter_map(|pod| self.inventory.pod(pod).only_copy.as_ref())
+            .peekable();
+        copies.peek().is_some() && copies.all(OnlyCopy::may_be_cache)
     }
 
     fn can_finish(&self) -> bool {

@@ -5,7 +5,7 @@ use belay_core::operators::Operator;
 use belay_plan_types::Reason;
 use belay_simulate::drain::Obstacle;
 
-use super::{comment, new_nodes_hint};
+use super::{comment, new_nodes_hint, risk_of_second_replica};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 
@@ -136,33 +136,6 @@ fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     Some(comment(&format!(
         "Accept the downtime, or use the application's high-availability mode. {risk}"
     )))
-}
-
-/// Returns why a second replica can harm the application, unless the input shows a server without state.
-pub(crate) fn risk_of_second_replica(
-    inventory: &Inventory<'_>,
-    index: usize,
-) -> Option<&'static str> {
-    let workload = &inventory.workloads[index];
-    let risk = if workload.keeps_data {
-        "The pod's image or port indicates that it keeps data, which a second copy would split."
-    } else if workload.is_recreated {
-        "The strategy Recreate indicates that two pods must not run together."
-    } else if workload.is_opted_out {
-        "The annotation belay.dev/handover: Off indicates that two pods must not run together."
-    } else if workload.is_stateful_set() {
-        "A StatefulSet's second pod starts without the data of the first, so the application must be configured to \
-         replicate it."
-    } else if inventory.has_volumes(index) {
-        "The pod has a PersistentVolumeClaim or a hostPath volume, whose data two pods may corrupt."
-    } else if workload.has_service() {
-        return None;
-    } else if inventory.lacks_services {
-        "The Services were not read, so it is unknown whether the pod is a server that can run twice."
-    } else {
-        "No Service selects the pod, so it may be a bot, a scheduler or a controller that must run only once."
-    };
-    Some(risk)
 }
 
 fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {

@@ -71,7 +71,4 @@ pub struct PlannedHandover {
     pub by_webhook: bool,
     /// A Service selects the workload. Otherwise it may be a singleton that must not run twice.
     pub has_service: bool,
-    /// The pod is a well-known database, broker or cache, whose two copies have different data.
-    #[serde(skip)]
-    pub keeps_data: bool,
 }

@@ -19,6 +19,8 @@ pub struct Impact {
     pub awaits_node: bool,
     /// The finding is the loss of pods that end by themselves.
     pub can_finish: bool,
+    /// The finding is the loss of temporary data that may be only a cache.
+    pub may_be_cache: bool,
     pub fold: Fold,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,

@@ -24,7 +24,10 @@ impl Run<'_> {
         let is_real = cause != Cause::Assumed;
 
         let only_copy = facts.only_copy.as_ref().filter(|copy| match copy {
-            OnlyCopy::EmptyDir { .. } => is_real && !self.may_have_copy(pod),
+            OnlyCopy::Database { .. } | OnlyCopy::DataStore => {
+                is_real && !self.may_have_copy(pod, cause, Self::has_data_in_any_order)
+            }
+            OnlyCopy::Directory { .. } => is_real && inventory.is_single_instance(pod),
             OnlyCopy::DeletedClaim { .. } => is_real,
         });
         // Whoever closed the budget can have protected that data, in an application that Belay does not know.
@@ -39,7 +42,14 @@ impl Run<'_> {
                 message: messages::only_copy_lost(copy),
                 fix: fixes::only_copy_lost(copy),
             });
-            self.report(pod, reason, node, is_certain && copy.is_certain());
+            let depends_on_timing = !matches!(copy, OnlyCopy::DeletedClaim { .. })
+                && self.may_have_copy(pod, cause, Self::has_data);
+            self.report(
+                pod,
+                reason,
+                node,
+                is_certain && copy.is_certain() && !depends_on_timing,
+            );
         } else if is_unknown_copy {
             let reason = FindingReason::OnlyCopyLost;
             self.describe(pod, reason, || Description {
@@ -62,16 +72,36 @@ impl Run<'_> {
         }
     }
 
-    /// Returns whether another replica is assumed to have a database's data. A Pending one has none. A budget that must
-    /// be overridden suggests that the replicas do not replicate.
-    fn may_have_copy(&self, pod: PodIndex) -> bool {
+    /// Returns whether another replica is assumed to have a store's data. A budget that must be overridden suggests that
+    /// the replicas do not replicate.
+    fn may_have_copy(
+        &self,
+        pod: PodIndex,
+        cause: Cause,
+        has_data: fn(&Self, PodIndex) -> bool,
+    ) -> bool {
         let inventory = self.inventory;
-        let has_started = |other: &PodIndex| *other != pod && !inventory.pod(*other).is_pending;
-        let members = inventory.members(inventory.pod(pod).workload);
+        if inventory.is_single_instance(pod) || self.overrides_budget(pod) {
+            return false;
+        }
 
-        !inventory.is_single_instance(pod)
-            && (inventory.pod(pod).is_pending || members.iter().any(has_started))
-            && !self.overrides_budget(pod)
+        let members = inventory.members(inventory.pod(pod).workload);
+        let has_copy = |other: &PodIndex| *other != pod && has_data(self, *other);
+        cause == Cause::HandedOver || !self.has_data(pod) || members.iter().any(has_copy)
+    }
+
+    /// Returns whether a replica of a store has the data. A replacement is assumed to have it once it is ready.
+    fn has_data(&self, pod: PodIndex) -> bool {
+        let replica = self.replica(pod);
+        let is_untouched = replica.is_original() || replica.is_assumed_deleted();
+        replica.is_ready || (is_untouched && !self.inventory.pod(pod).is_pending)
+    }
+
+    /// Like [`Self::has_data`], but a replacement can still be starting if the old pods exit early and nothing waits for it.
+    fn has_data_in_any_order(&self, pod: PodIndex) -> bool {
+        let has_started = self.replica(pod).fast_ready <= self.shortages.fast_clock.now();
+        let is_awaited = !self.budgets_of(pod).is_empty() || self.hold_covers_recovery(pod);
+        self.has_data(pod) && (has_started || is_awaited)
     }
 
     fn overrides_budget(&self, pod: PodIndex) -> bool {

@@ -60,7 +60,10 @@ impl Run<'_> {
         if is_real && inventory.controller(pod) == Controller::None {
             self.report(pod, FindingReason::UnmanagedPod, node, is_certain);
         }
-        if is_serving && facts.lacks_pre_stop {
+        if is_serving
+            && facts.lacks_pre_stop
+            && !fixes::must_stop_promptly(inventory, facts.workload)
+        {
             self.report(pod, FindingReason::NoPreStop, node, is_certain);
         }
 

@@ -259,7 +259,6 @@ impl Run<'_> {
                     workload: workload.id(),
                     by_webhook,
                     has_service: workload.has_service(),
-                    keeps_data: workload.keeps_data,
                 });
             }
 

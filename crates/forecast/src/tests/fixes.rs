@@ -43,7 +43,7 @@ fn shared_read_write_once_claim_rules_out_a_second_replica() {
         outage(OutageScope::Zone),
     ] {
         for claim in [Some("data"), None] {
-            let cluster = Cluster::new(3).web(&[1]);
+            let cluster = Cluster::new(3).web(&[1]).stateless();
             let cluster = cluster.with(|facts| {
                 facts.workloads[0].exclusive_claim = claim.map(str::to_owned);
                 facts.pods[0].storage =
@@ -118,7 +118,7 @@ fn outage_fix_spreads_at_least_two_replicas() {
         (PARALLEL, &[1, 2], "[controller-revision-hash]}]}}"),
     ] {
         let fix = downtime_fix(
-            Cluster::new(3).workload(kind, "web", nodes),
+            Cluster::new(3).workload(kind, "web", nodes).stateless(),
             &outage(OutageScope::Zone),
         );
         assert_eq!(fix.contains("\n  replicas: 2\n"), nodes.len() == 1, "{fix}");

@@ -85,7 +85,7 @@ fn opt_in_is_a_command_only_if_the_annotation_remains() {
 
 #[test]
 fn yaml_states_how_to_apply_a_partial_object_and_a_new_budget() {
-    let fix = first_finding(deployed_by(None)).fix;
+    let fix = first_finding(deployed_by(None).stateless()).fix;
     for expected in [
         "`kubectl apply` rejects a partial object",
         "---\n# If Helm release shop has no setting for a budget, add this one as a separate manifest.\n",

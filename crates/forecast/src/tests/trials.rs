@@ -20,7 +20,9 @@ fn finding_of<'a>(forecast: &'a Forecast, name: &str) -> &'a Finding {
 #[test]
 fn fix_is_the_smallest_one_that_works() {
     let web = |nodes: &[usize]| can_opt_in(Cluster::new(3).web(nodes));
-    let slow = web(&[1]).with(|facts| facts.pods[0].startup_seconds = Some(900));
+    let slow = web(&[1])
+        .stateless()
+        .with(|facts| facts.pods[0].startup_seconds = Some(900));
     let kind = belay_objects::RelatedKind::HorizontalPodAutoscaler;
     let limits = crate::Autoscaler {
         kind,
@@ -79,7 +81,8 @@ fn fix_is_the_smallest_one_that_works() {
             &[r#""minAvailable":1"#],
             1,
         ),
-        ("one replica", web(&[1]), &scaled, 1),
+        ("one replica", web(&[1]), &["handover=Auto"], 1),
+        ("one stateless replica", web(&[1]).stateless(), &scaled, 1),
         ("the hold would expire", slow, &scaled, 0),
         (
             "no other node",
@@ -148,6 +151,7 @@ fn fix_that_harms_another_workload_fails_alone() {
     let zonal = json!({ZONE: "a"});
     let cluster = Cluster::new(3)
         .selecting(Deployment, "web", &[1], &zonal)
+        .stateless()
         .selecting(PARALLEL, "db", &[1, 2], &zonal)
         .selecting(ReplicaSet, "filler", &[2], &json!({HOSTNAME: "n2"}))
         .with_spec(
@@ -179,6 +183,7 @@ fn no_handover_starts_if_the_client_checks_the_budget_first() {
     ] {
         let closed = Cluster::new(2)
             .web(&[1])
+            .stateless()
             .budget("web", json!({"minAvailable": 1}));
         let held = closed
             .clone()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_cluster::project::{self, VolumeClaim};
 use belay_cluster::watch::subset::ClaimSubset;
-use belay_core::labels::{APP_COMPONENT, CNPG_CLUSTER, CNPG_INSTANCE_NAME};
+use belay_core::labels::{CNPG_CLUSTER, CNPG_INSTANCE_NAME};
 use belay_forecast::{Facts, OnlyCopy, Storage, Workload};
 use belay_objects::{Meta, Object, Pod};
 
@@ -25,16 +25,13 @@ struct Volume {
     reclaim_policy: String,
 }
 
-/// The values of [`APP_COMPONENT`] with which charts mark a pod that has no data, or only a copy.
-const SECONDARY_COMPONENTS: [&str; 6] =
-    ["arbiter", "hidden", "read", "replica", "secondary", "slave"];
-
-/// A pod with a claim or a `hostPath` volume.
+/// A pod with a claim, a network volume or a `hostPath` volume.
 struct PodWithStorage {
     pod: PodIndex,
     node: String,
     claims: Vec<String>,
     has_host_path: bool,
+    has_remote_volume: bool,
 }
 
 /// The PersistentVolumeClaims and their volumes, and the pods that use them.
@@ -112,12 +109,18 @@ impl Claims {
             .iter()
             .filter_map(|volume| volume.host_path.as_ref())
             .any(|path| !path.is_system);
-        if has_host_path || !names.is_empty() {
+        let has_remote_volume = pod
+            .spec
+            .volumes
+            .iter()
+            .any(|volume| volume.remote.is_some() && !volume.read_only);
+        if has_host_path || has_remote_volume || !names.is_empty() {
             self.pods.push(PodWithStorage {
                 pod: index,
                 node: pod.spec.node_name.clone(),
                 claims: names,
                 has_host_path,
+                has_remote_volume,
             });
         }
     }
@@ -166,7 +169,12 @@ impl Claims {
                 .iter()
                 .map(|name| self.storage(namespace, name, &user.node));
             let of_host_path = user.has_host_path.then_some(Storage::HostPath);
-            pod.storage = of_claims.chain(of_host_path).max().unwrap_or_default();
+            let of_remote_volume = user.has_remote_volume.then_some(Storage::Shared);
+            pod.storage = of_claims
+                .chain(of_host_path)
+                .chain(of_remote_volume)
+                .max()
+                .unwrap_or_default();
 
             let mut claims = user.claims.iter();
             let deleted = claims.find_map(|name| {
@@ -204,24 +212,6 @@ impl Claims {
             is_certain: is_only_user && !policy.is_empty(),
         })
     }
-}
-
-/// Describes the `emptyDir` or ephemeral volume with a database's data directory. The database of a task, such as a CI
-/// job, is temporary anyway.
-pub(super) fn database_on_empty_dir(pod: &Pod) -> Option<OnlyCopy> {
-    let component = pod.metadata.label(APP_COMPONENT);
-    if pod.runs_to_completion() || component.is_some_and(|it| SECONDARY_COMPONENTS.contains(&it)) {
-        return None;
-    }
-
-    let has_data = |name: &String| pod.spec.containers.iter().any(|it| it.data_volume == *name);
-    let mut volumes = pod.spec.volumes.iter();
-    let volume = volumes.find(|volume| {
-        (volume.empty_dir.is_some() || volume.ephemeral.is_some()) && has_data(&volume.name)
-    })?;
-    Some(OnlyCopy::EmptyDir {
-        volume: volume.name.clone(),
-    })
 }
 
 /// Returns the names of the PersistentVolumeClaims that a pod's volumes specify.

@@ -11,9 +11,10 @@ use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{self, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
+use belay_decide::handover::standalone::Skip;
 use belay_decide::handover::{detach, method, standalone};
 use belay_decide::hold;
-use belay_decide::policy::{Mode, OnBlocked};
+use belay_decide::policy::{Mode, OnBlocked, check_second_copy};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
@@ -159,9 +160,12 @@ impl Handovers {
         facts: &PodFacts,
         workload: &Workload,
     ) {
-        let Some((_, deployment)) = self.find(workload) else {
+        let Some(deployment) = key_of(workload).and_then(|key| self.workloads.get_mut(&key)) else {
             return;
         };
+        // A snapshot of 0.6.0 or 0.7.0 shows a data store only in its pods.
+        deployment.template.is_data_store |= workload.keeps_data;
+
         let Some(set) = pod.metadata.controller() else {
             return;
         };
@@ -195,8 +199,8 @@ impl Handovers {
     }
 
     /// Sets [`PodFacts::handover`] for the pods that the webhook would hold. For the other Deployments and Rollouts,
-    /// unless they keep data or have opted out, records the handovers that an opt-in ([`Workload::opt_in`]) and `belay drain` would
-    /// provide. Does nothing if the configuration disables handovers.
+    /// records the handovers that an opt-in ([`Workload::opt_in`]) and `belay drain` would provide.
+    /// Does nothing if the configuration disables handovers.
     pub(super) fn decide(
         &self,
         installation: &Installation,
@@ -228,8 +232,7 @@ impl Handovers {
                 }
             }
 
-            // Two copies of a data store split its data.
-            if is_held || workload.keeps_data || workload.is_opted_out {
+            if is_held {
                 continue;
             }
 
@@ -239,6 +242,10 @@ impl Handovers {
             } else {
                 uninterrupted_handover(&index, installation, groups, now)
             };
+            if as_configured.is_none() && !may_suggest_opt_in(deployment) {
+                continue;
+            }
+
             IndexSink(index.clone()).apply(opted_in(deployment));
             let after_opt_in = uninterrupted_handover(&index, installation, groups, now);
 
@@ -278,7 +285,7 @@ impl Handovers {
             },
         )?;
 
-        let concurrency = detach::concurrency(deployment, &standalone::settings());
+        let concurrency = detach::concurrency(deployment, &standalone::settings(deployment));
         Ok(HandoverFacts {
             mode: Mode::Detach,
             surge_replicas: u32::try_from(concurrency).unwrap_or(1),
@@ -350,6 +357,15 @@ impl Handovers {
         let placeholder = ReplicaSetSubset::placeholder(namespace, &pod.set_name, &pod.set_uid);
         project::replica_set(&placeholder)
     }
+}
+
+/// Returns whether nothing shows that two copies of the workload's pod would do harm.
+fn may_suggest_opt_in(deployment: &DeploymentView) -> bool {
+    let forbids_overlap = matches!(
+        standalone::check_spec(deployment),
+        Err(Skip::OptedOut | Skip::NoSurge)
+    );
+    !forbids_overlap && check_second_copy(deployment).is_ok()
 }
 
 /// Returns a copy of the workload that has the annotation that a fix suggests.

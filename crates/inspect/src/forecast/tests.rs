@@ -4,9 +4,11 @@ mod control_planes;
 mod drain_plan;
 mod members;
 mod ongoing;
+mod only_copy;
 mod operators;
 mod releases;
 mod roles;
+mod second_copy;
 mod second_replica;
 mod storage;
 
@@ -85,6 +87,20 @@ fn read(text: &str) -> Cluster {
 
 fn cluster(objects: &[Value]) -> Cluster {
     read(&json!(objects).to_string())
+}
+
+/// Returns the cluster, and what a snapshot and an anonymized snapshot retain of it.
+fn in_every_form(objects: &[Value]) -> [Cluster; 3] {
+    let saved = |cluster: Cluster| {
+        let mut text = Vec::new();
+        cluster.write(&mut text).unwrap();
+        read(&String::from_utf8(text).unwrap())
+    };
+    [
+        cluster(objects),
+        saved(cluster(objects)),
+        saved(cluster(objects).anonymised().unwrap()),
+    ]
 }
 
 fn facts_of(cluster: Cluster, config: Option<&str>) -> Facts {

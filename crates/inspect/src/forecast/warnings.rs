@@ -16,7 +16,7 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
     if !related.has_old_snapshot {
         if !related.has_read(RelatedKind::Service) {
             warnings.push(partial(
-                "The input has no Services, so preStop hooks and webhook backends are not checked, and no second replica is suggested.",
+                "The input has no Services, so preStop hooks and webhook backends are not checked, and few fixes have a command.",
             ));
         }
         if !installation.is_present()

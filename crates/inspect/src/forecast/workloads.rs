@@ -23,6 +23,24 @@ const DNS_LABELS: [(&str, &str); 3] = [
     (APP_NAME, "coredns"),
 ];
 
+/// The add-ons whose own charts offer a replica count for high availability, by their label `app.kubernetes.io/name` or
+/// `k8s-app`.
+const STATELESS_ADD_ONS: [&str; 6] = [
+    "cainjector",
+    "cert-manager",
+    "coredns",
+    "ingress-nginx",
+    "kube-dns",
+    "metrics-server",
+];
+
+fn is_stateless_add_on(pod: &Meta) -> bool {
+    [APP_NAME, "k8s-app"]
+        .into_iter()
+        .filter_map(|label| pod.label(label))
+        .any(|name| STATELESS_ADD_ONS.contains(&name))
+}
+
 /// A workload whose pods are being counted.
 pub(super) struct TrackedWorkload {
     pub(super) workload: Workload,
@@ -177,7 +195,8 @@ impl Workloads {
             has_load_balancer: services.iter().any(|service| service.is_load_balancer),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
             is_opted_out: spec.is_some_and(|spec| spec.is_opted_out),
-            keeps_data: pod.spec.keeps_data(),
+            keeps_data: pod.spec.data_store().is_some(),
+            is_stateless_add_on: is_stateless_add_on(first_pod),
             ..Workload::default()
         };
 

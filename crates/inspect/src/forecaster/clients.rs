@@ -15,8 +15,8 @@ use crate::input::Input;
 
 impl Forecaster<'_> {
     /// Returns one query for each eviction client with `--evictor auto`, and otherwise the user's query. kubectl drains
-    /// the nodes that identify no client. Named nodes and pools cannot be divided, so one client drains all of them,
-    /// and this fails if they identify several. Other selections omit Fargate nodes, unless no node would remain.
+    /// the nodes that identify no client. Named nodes and a single pool cannot be divided, so one client drains all of
+    /// them, and this fails if they identify several. Other selections omit Fargate nodes, unless no node would remain.
     pub(super) fn queries_by_client(&self, cluster: &Cluster) -> anyhow::Result<Vec<Query>> {
         let drain = match &self.query {
             Query::Drain(drain) if self.detects_client => drain,
@@ -27,18 +27,18 @@ impl Forecaster<'_> {
         let clients = clients_of_nodes(&nodes.builder, &nodes.options, &self.query)
             .inspect_err(|_| (self.on_failure)(&nodes.info))?;
 
-        let queries = divide(drain, &clients, &nodes);
+        let queries = match &drain.nodes {
+            NodeSelection::All => divide(drain, "", &clients, &nodes),
+            NodeSelection::Selector(selector) => divide(drain, selector, &clients, &nodes),
+            NodeSelection::Pools(pools) => divide_pools(drain, pools, &nodes)?,
+            NodeSelection::Named(_) => Vec::new(),
+        };
         if !queries.is_empty() {
             return Ok(queries);
         }
 
-        anyhow::ensure!(
-            clients.len() <= 1,
-            "the selected nodes have several eviction clients; repeat the command for each, with your other flags:\n  {}",
-            commands(&clients).join("\n  ")
-        );
         Ok(vec![Query::Drain(Drain {
-            client: clients.first().copied().unwrap_or_default(),
+            client: only_client(&clients)?,
             ..drain.clone()
         })])
     }
@@ -92,13 +92,44 @@ impl Forecaster<'_> {
     }
 }
 
-/// Divides a drain of all nodes, or of a selector, among the clients. Returns no query for any other selection.
-fn divide(drain: &Drain, clients: &[EvictionClient], nodes: &Input) -> Vec<Query> {
-    let selection = match &drain.nodes {
-        NodeSelection::All => "",
-        NodeSelection::Selector(selector) => selector,
-        NodeSelection::Named(_) | NodeSelection::Pools(_) => return Vec::new(),
+/// Returns the client of nodes that cannot be divided.
+fn only_client(clients: &[EvictionClient]) -> anyhow::Result<EvictionClient> {
+    anyhow::ensure!(
+        clients.len() <= 1,
+        "the selected nodes have several eviction clients; choose one with --evictor, or repeat the command for each, with your other flags:\n  {}",
+        commands(clients).join("\n  ")
+    );
+    Ok(clients.first().copied().unwrap_or_default())
+}
+
+/// Divides a drain of pools among their clients.
+fn divide_pools(drain: &Drain, pools: &[String], nodes: &Input) -> anyhow::Result<Vec<Query>> {
+    let drain_of = |client, pools| {
+        Query::Drain(Drain {
+            nodes: NodeSelection::Pools(pools),
+            client,
+            ..drain.clone()
+        })
     };
+
+    let mut shares: Vec<(EvictionClient, Vec<String>)> = Vec::new();
+    for pool in pools {
+        let query = drain_of(drain.client, vec![pool.clone()]);
+        let client = only_client(&clients_of_nodes(&nodes.builder, &nodes.options, &query)?)?;
+        match shares.iter_mut().find(|(known, _)| *known == client) {
+            Some((_, share)) => share.push(pool.clone()),
+            None => shares.push((client, vec![pool.clone()])),
+        }
+    }
+
+    let queries = shares
+        .into_iter()
+        .map(|(client, share)| drain_of(client, share));
+    Ok(queries.collect())
+}
+
+/// Divides a drain of the nodes that match `selection` among the clients. An empty selector matches all nodes.
+fn divide(drain: &Drain, selection: &str, clients: &[EvictionClient], nodes: &Input) -> Vec<Query> {
     // No upgrade drains a Fargate node, and the replacement of its pod gets a new one.
     let without_fargate = format!("{EKS_COMPUTE_TYPE}!=fargate");
 

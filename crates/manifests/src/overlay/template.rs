@@ -143,13 +143,15 @@ fn normalized_spec(pod: &Pod) -> PodSpec {
     spec.tolerations
         .retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
 
-    spec.volumes.retain(has_stored_source);
     for volume in &mut spec.volumes {
-        // An older snapshot does not classify the path.
+        // An older snapshot lacks these fields.
+        volume.remote = None;
+        volume.read_only = false;
         if let Some(path) = &mut volume.host_path {
             path.is_system = false;
         }
     }
+    spec.volumes.retain(has_stored_source);
     spec.volumes.sort_by(|a, b| a.name.cmp(&b.name));
 
     for containers in [&mut spec.containers, &mut spec.init_containers] {

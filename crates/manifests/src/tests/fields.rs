@@ -350,3 +350,18 @@ fn value_can_continue_on_unindented_lines() {
         }
     }
 }
+
+#[test]
+fn volume_without_a_source_is_an_empty_dir() {
+    let sources = [
+        ("", true),
+        ("emptyDir: null", true),
+        ("emptyDir: null, secret: {secretName: keys}", false),
+    ];
+    for (source, expected) in sources {
+        let spec = format!("containers: [{{name: main}}], volumes: [{{name: data, {source}}}]");
+        let applied = applied(&deployment(&spec)).unwrap();
+        let volume = &applied.pods[0].spec.volumes[0];
+        assert_eq!(volume.is_temporary(), expected, "{source}");
+    }
+}

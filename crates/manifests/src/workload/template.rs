@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_objects::{
-    Affinity, Annotations, Container, ContainerResources, EphemeralVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity, Resources, SecurityContext,
-    Volume,
+    Affinity, Annotations, Container, ContainerResources, EmptyDir, EphemeralVolume,
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity,
+    Resources, SecurityContext, Volume,
 };
 use k8s_openapi::api::core::v1 as api;
 use serde::Deserialize;
@@ -98,9 +98,20 @@ impl Template {
     }
 
     /// Creates a template from `spec`, and from the parts of its `field` that [`PodSpec`] omits.
-    fn new(spec: PodSpec, field: &Field<'_>) -> Result<Self, InvalidField> {
+    fn new(mut spec: PodSpec, field: &Field<'_>) -> Result<Self, InvalidField> {
         let mut ephemeral = Vec::new();
-        for volume in field.key("volumes").items()? {
+        for (volume, parsed) in field
+            .key("volumes")
+            .items()?
+            .into_iter()
+            .zip(&mut spec.volumes)
+        {
+            // The API server does the same. Source: `SetDefaults_Volume` in Kubernetes' `pkg/apis/core/v1/defaults.go`.
+            let mut fields = volume.value.as_object().into_iter().flatten();
+            if fields.all(|(name, value)| name == "name" || value.is_null()) {
+                parsed.empty_dir = Some(EmptyDir::default());
+            }
+
             let claim_template = volume.key("ephemeral").key("volumeClaimTemplate");
             if claim_template.is_set() {
                 let claim_spec = claim_template.key("spec").parse()?.unwrap_or_default();

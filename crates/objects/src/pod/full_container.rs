@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::data_directory::{self, Mount};
+use super::data_directory::{self, DataMount, Mount};
 use super::{
     Container, ContainerResources, ContainerRole, Lifecycle, Port, Present, RestartRule,
     SecurityContext, role,
@@ -30,9 +30,11 @@ pub(super) struct FullContainer {
     /// Only a snapshot has it, instead of the image.
     #[serde(default)]
     role: Option<ContainerRole>,
-    /// Only a snapshot has it, instead of the mounts.
+    /// Only a snapshot has this field and the next, instead of the mounts.
     #[serde(default)]
     data_volume: Option<String>,
+    #[serde(default)]
+    data_mounts: Option<Vec<DataMount>>,
     #[serde(default, deserialize_with = "or_default")]
     volume_mounts: Vec<Option<Mount>>,
     #[serde(default, deserialize_with = "or_default")]
@@ -99,14 +101,19 @@ impl FullContainer {
 impl From<FullContainer> for Container {
     fn from(full: FullContainer) -> Self {
         let (image, args) = full.command_line().autoscaler().unwrap_or_default();
+        let role = full.role.or_else(|| full.infer_role());
 
         Self {
             image,
             args,
             services: full.services(),
             config_maps: full.config_maps(),
-            role: full.role.or_else(|| full.infer_role()),
+            role,
             data_volume: full.data_volume().unwrap_or_default().to_owned(),
+            data_mounts: full
+                .data_mounts
+                .unwrap_or_else(|| data_directory::data_mounts(role, &full.volume_mounts)),
+            volume_mounts: full.volume_mounts,
             name: full.name,
             resources: full.resources,
             ports: full.ports,

@@ -22,6 +22,9 @@ const SYSTEM_DIRECTORIES: [&str; 12] = [
     "/var/run",
 ];
 
+/// The directory in which udisks mounts external disks.
+const REMOVABLE_MEDIA: &str = "/run/media";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", from = "FullHostPath")]
 pub struct HostPath {
@@ -48,7 +51,6 @@ impl From<FullHostPath> for HostPath {
 }
 
 fn is_in_system_directory(path: &Path) -> bool {
-    SYSTEM_DIRECTORIES
-        .iter()
-        .any(|directory| path.starts_with(directory))
+    let mut directories = SYSTEM_DIRECTORIES.iter();
+    directories.any(|directory| path.starts_with(directory)) && !path.starts_with(REMOVABLE_MEDIA)
 }

@@ -20,12 +20,16 @@ const SERVERS: &[&str] = &[
     "seaweedfs", "solr", "spilo", "timescaledb", "typesense", "valkey", "weaviate", "zookeeper",
 ];
 
+/// The servers that by default keep nothing that a client expects to survive a restart, and their ports.
+const VOLATILE_SERVERS: [&str; 4] = ["dex", "memcached", "mosquitto", "nats"];
+const VOLATILE_PORTS: [i32; 3] = [1883, 4222, 11211];
+
 /// The words after a server's name that only specify an edition or a build, as in `redis-stack-server`.
 #[rustfmt::skip]
 const EDITIONS: &[&str] = &[
-    "alpine", "ce", "classic", "cluster", "community", "debian", "ee", "enterprise", "galera", "ha",
-    "local", "native", "oss", "photon", "repmgr", "rs", "sentinel", "server", "stack", "standalone",
-    "streaming", "ubi", "ubuntu", "xtradb",
+    "alpine", "ce", "classic", "cluster", "community", "debian", "ee", "enterprise", "fips", "galera",
+    "ha", "local", "native", "oss", "photon", "repmgr", "rs", "sentinel", "server", "stack",
+    "standalone", "streaming", "ubi", "ubuntu", "xtradb",
 ];
 
 /// The words in the name of a program that accompanies a server, or forwards to it.
@@ -65,39 +69,53 @@ const PORTS: [i32; 20] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ContainerRole {
     DataStore,
+    /// A data store that is expected to start empty, unless it has a data volume.
+    VolatileStore,
     /// An exporter, a proxy or a sidecar. It can have a server's name or port, but keeps no data.
     Helper,
 }
 
 impl ContainerRole {
     /// Classifies a container. The image is the best evidence, because a container is often named after its chart.
-    pub(super) fn of_container(
+    pub(crate) fn of_container(
         name: &str,
         image: &str,
         mut ports: impl Iterator<Item = i32>,
     ) -> Option<Self> {
         let (project, program) = project_and_program(image);
-        if is_helper(program) {
-            Some(Self::Helper)
-        } else if server(image).is_some() {
+        if program == "victoria-metrics" {
+            // Its name would make it an exporter.
             Some(Self::DataStore)
+        } else if is_helper(program) {
+            Some(Self::Helper)
+        } else if let Some(server) = server(image) {
+            Some(Self::store(VOLATILE_SERVERS.contains(&server)))
         } else if is_helper(project) || is_helper(name) {
             Some(Self::Helper)
-        } else if ports.any(|port| PORTS.contains(&port)) {
-            Some(Self::DataStore)
         } else {
-            None
+            let port = ports.find(|port| PORTS.contains(port))?;
+            Some(Self::store(VOLATILE_PORTS.contains(&port)))
+        }
+    }
+
+    fn store(is_volatile: bool) -> Self {
+        if is_volatile {
+            Self::VolatileStore
+        } else {
+            Self::DataStore
         }
     }
 }
 
-/// Returns whether a pod with these containers keeps data. Its first container that is not a helper decides, so a cache
-/// that runs as an application's sidecar does not count.
-pub(super) fn keeps_data(mut roles: impl Iterator<Item = Option<ContainerRole>>) -> bool {
-    let main_role = roles
-        .find(|role| *role != Some(ContainerRole::Helper))
-        .flatten();
-    main_role == Some(ContainerRole::DataStore)
+/// Returns the kind of data store that a pod with these containers is, if any. A server that keeps data counts in any
+/// position, because an unknown sidecar can precede it. A volatile server does not count as an application's sidecar.
+pub(crate) fn data_store(
+    roles: impl Iterator<Item = Option<ContainerRole>>,
+) -> Option<ContainerRole> {
+    let mut roles = roles.filter(|role| *role != Some(ContainerRole::Helper));
+    let first = roles.next()?;
+    let durable = roles.find(|role| *role == Some(ContainerRole::DataStore));
+    durable.unwrap_or(first)
 }
 
 /// Returns the last two parts of an image's name. Some programs have a generic name, such as `mssql/server` and
@@ -129,6 +147,6 @@ pub(super) fn server(image: &str) -> Option<&str> {
     None
 }
 
-fn words(name: &str) -> impl DoubleEndedIterator<Item = &str> {
-    name.split(['-', '_', '.'])
+pub(super) fn words(name: &str) -> impl DoubleEndedIterator<Item = &str> {
+    name.split(['-', '_', '.', '/'])
 }

@@ -7,7 +7,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::full_meta::FullMeta;
-use super::template::{HandoverSpec, Named, TemplateBody, WorkloadTemplate, WorkloadTemplateMeta};
+use super::template::{
+    HandoverSpec, Named, TemplateBody, TemplateContainer, WorkloadTemplate, WorkloadTemplateMeta,
+};
 use super::{Workload, WorkloadSpec, WorkloadStatus};
 use crate::or_default;
 use crate::pod::PodSpec;
@@ -53,14 +55,7 @@ impl SpecParts {
 
 impl From<HandoverSpec> for SpecParts {
     fn from(mut spec: HandoverSpec) -> Self {
-        let containers = spec
-            .containers
-            .iter_mut()
-            .map(|container| Named {
-                name: take(&mut container.name),
-            })
-            .chain(take(&mut spec.init_containers))
-            .collect();
+        spec.volumes = spec.mounted_volumes().collect();
         let volumes = spec
             .volumes
             .iter_mut()
@@ -68,9 +63,17 @@ impl From<HandoverSpec> for SpecParts {
                 name: take(&mut volume.name),
             })
             .collect();
+        spec.volumes.retain(|volume| {
+            volume.persistent_volume_claim.is_some() || volume.is_writable_and_persistent()
+        });
 
-        spec.volumes
-            .retain(|volume| volume.persistent_volume_claim.is_some());
+        let containers = spec
+            .containers
+            .iter_mut()
+            .chain(&mut take(&mut spec.init_containers))
+            .map(TemplateContainer::reduce)
+            .collect();
+
         let affinity = &mut spec.affinity;
         affinity.node_affinity.preferred.clear();
         affinity.pod_affinity.preferred.clear();

@@ -8,7 +8,8 @@ use belay_core::pre_stop;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::meta::RetainedKeys;
-use crate::pod::{Lifecycle, PodSpec, Present, PvcVolumeSource, Toleration};
+use crate::pod::data_directory::Mount;
+use crate::pod::{ContainerRole, Lifecycle, PodSpec, Port, Present, Toleration, Volume, role};
 use crate::pod_affinity::{Affinity, SpreadConstraint};
 use crate::{is_default, or_default};
 
@@ -152,13 +153,13 @@ pub struct HandoverSpec {
     )]
     pub containers: Vec<TemplateContainer>,
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
-    pub(super) init_containers: Vec<Named>,
+    pub(super) init_containers: Vec<TemplateContainer>,
     #[serde(
         default,
         deserialize_with = "or_default",
         skip_serializing_if = "is_default"
     )]
-    pub volumes: Vec<TemplateVolume>,
+    pub volumes: Vec<Volume>,
     #[serde(
         default,
         deserialize_with = "or_default",
@@ -175,6 +176,27 @@ impl HandoverSpec {
         pre_stop::lacks_delay(self.containers.iter().map(TemplateContainer::stop_behavior))
     }
 
+    /// Returns whether the pod is a well-known database, broker or cache.
+    pub fn is_data_store(&self) -> bool {
+        role::data_store(self.containers.iter().map(TemplateContainer::role)).is_some()
+    }
+
+    /// Returns whether the pod can write to a volume that outlasts it.
+    pub fn has_writable_volume(&self) -> bool {
+        self.mounted_volumes()
+            .any(|volume| volume.is_writable_and_persistent())
+    }
+
+    /// Returns the volumes, with what their mounts show.
+    pub(super) fn mounted_volumes(&self) -> impl Iterator<Item = Volume> {
+        self.volumes.iter().cloned().map(|mut volume| {
+            let containers = self.containers.iter().chain(&self.init_containers);
+            let mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
+            volume.apply_mounts(mounts);
+            volume
+        })
+    }
+
     /// Returns the names of the PersistentVolumeClaims that the pod mounts.
     pub fn claims(&self) -> impl Iterator<Item = &str> {
         self.volumes
@@ -189,7 +211,15 @@ impl HandoverSpec {
 pub struct TemplateContainer {
     /// Reading moves it to [`WorkloadTemplate::containers`].
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
-    pub(super) name: String,
+    name: String,
+    /// Reading replaces it with `role`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    image: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    role: Option<ContainerRole>,
+    /// Reading moves what they show to the volumes.
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    volume_mounts: Vec<Option<Mount>>,
     #[serde(
         default,
         deserialize_with = "or_default",
@@ -201,7 +231,7 @@ pub struct TemplateContainer {
         deserialize_with = "or_default",
         skip_serializing_if = "is_default"
     )]
-    pub ports: Vec<Present>,
+    pub ports: Vec<Port>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness_probe: Option<Probe>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -211,6 +241,23 @@ pub struct TemplateContainer {
 }
 
 impl TemplateContainer {
+    fn role(&self) -> Option<ContainerRole> {
+        let ports = self.ports.iter().map(|port| port.container_port);
+        self.role
+            .or_else(|| ContainerRole::of_container(&self.name, &self.image, ports))
+    }
+
+    /// Removes the fields that a snapshot does not store, and returns the name.
+    pub(super) fn reduce(&mut self) -> Named {
+        self.role = self.role();
+        self.image = String::new();
+        self.volume_mounts = Vec::new();
+        self.ports.fill(Port::default());
+        Named {
+            name: std::mem::take(&mut self.name),
+        }
+    }
+
     fn stop_behavior(&self) -> pre_stop::Container {
         let serves = !self.ports.is_empty() || self.readiness_probe.is_some();
         self.lifecycle.stop(serves)
@@ -229,14 +276,4 @@ pub struct Probe {
     pub success_threshold: Option<i32>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failure_threshold: Option<i32>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TemplateVolume {
-    /// Reading moves it to [`WorkloadTemplate::volumes`].
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
-    pub(super) name: String,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub persistent_volume_claim: Option<PvcVolumeSource>,
 }

@@ -101,12 +101,18 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
     sentences.join(" ")
 }
 
-/// Returns the sentence that counts the workloads by their most severe open finding.
+/// Returns the sentence that counts the workloads by their most severe open finding. A blocked workload that also loses
+/// stored data counts twice.
 fn workload_counts(forecast: &Forecast, accepted: usize) -> String {
-    let workloads = grouped(forecast.open_findings(), |finding| &finding.workload);
-    let severities = workloads
-        .iter()
-        .filter_map(|(_, findings)| findings.first())
+    let mut counted_workloads = HashSet::new();
+    let severities = forecast
+        .open_findings()
+        .filter(|finding| {
+            let is_first = counted_workloads.insert((&finding.workload, false));
+            let is_first_loss = finding.reason.destroys_data()
+                && counted_workloads.insert((&finding.workload, true));
+            is_first || is_first_loss
+        })
         .map(|finding| finding.severity);
     let counts: Vec<String> = grouped(severities, |severity| *severity)
         .iter()
@@ -337,7 +343,7 @@ fn scenario(forecast: &Forecast) -> Vec<String> {
 
     let belay = match forecast.belay {
         BelayState::NotInstalled => {
-            "Belay was not found in the input, so its annotations and policies have no effect."
+            "Belay was not found in the input, so its webhook holds no eviction."
         }
         BelayState::Installed => "Belay is installed, so its policies and busy rules apply.",
         BelayState::Assumed => "Belay is assumed to run with the configuration from --config.",

@@ -56,6 +56,19 @@ Commands
 }
 
 #[test]
+fn headline_counts_the_lost_data_of_a_blocked_workload() {
+    let mut forecast = complete();
+    let loss = finding(Severity::DataLoss, FindingReason::OnlyCopyLost, "db");
+    forecast.findings.insert(1, loss);
+
+    let screen = rendered(write_screen, &forecast, None);
+    assert!(
+        screen.contains("Workloads: 1 Blocked, 1 DataLoss, 1 Downtime."),
+        "{screen}"
+    );
+}
+
+#[test]
 fn headline_explains_each_result() {
     let table = [
         (

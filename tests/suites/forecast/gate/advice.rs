@@ -30,8 +30,8 @@ fn merging_the_printed_yaml_removes_the_finding() {
     // The manifests, the kinds that the fix changes, and the findings that remain.
     let table: [(_, _, &[&str]); _] = [
         (
-            vec![deployment("web", 1)],
-            "Deployment PodDisruptionBudget",
+            vec![deployment("web", ()), autoscaler(1)],
+            "HorizontalPodAutoscaler PodDisruptionBudget",
             &[],
         ),
         (
@@ -55,13 +55,13 @@ fn merging_the_printed_yaml_removes_the_finding() {
                 at_most_one,
                 limit(json!({"minAvailable": "80%"})),
             ],
-            "HorizontalPodAutoscaler PodDisruptionBudget",
-            &[],
+            "PodDisruptionBudget",
+            &["NoReplicaLeft web:1"],
         ),
         (
             vec![deployment("web", 1), budget("web", "maxUnavailable", 0)],
-            "Deployment PodDisruptionBudget",
-            &[],
+            "PodDisruptionBudget",
+            &["NoReplicaLeft web:1"],
         ),
         (
             vec![recreated, limit(json!({}))],
@@ -138,11 +138,12 @@ fn node_labels_identify_the_eviction_client() {
     let table = [
         (cluster(), "", "kubectl", false),
         (cluster(), "--evictor auto", "kubectl", false),
-        (aks(), "", "kubectl", true),
+        (aks(), "", "aks", false),
+        (aks(), "node-1", "kubectl", true),
         (aks(), "--evictor kubectl", "kubectl", false),
         (aks(), "--evictor auto", "aks", false),
-        (mixed(), "", "kubectl", true),
-        (mixed(), "--evictor auto", "karpenter", false),
+        (mixed(), "node-1 node-2", "kubectl", true),
+        (mixed(), "", "karpenter", false),
         (mixed(), "--evictor auto node-1", "karpenter", false),
         (
             mixed(),

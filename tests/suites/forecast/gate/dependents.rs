@@ -280,7 +280,7 @@ fn blocker_has_dependents_only_if_its_fix_accepts_downtime() {
         },
         Case {
             dump: Dump::new().deployment("app", &[3]),
-            fix: "replicas: 2",
+            fix: "belay.dev/handover=Auto",
             dependents: Value::Null,
         },
         Case {

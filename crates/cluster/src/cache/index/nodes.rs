@@ -178,7 +178,7 @@ impl State {
     }
 
     /// Updates a node's entry in `node_removals`. If it changes, enqueues the affected workloads. The node's busy pods
-    /// are enqueued only if the node has or had a deadline.
+    /// are enqueued only if its removal starts or ends, or if it has or had a deadline.
     fn evaluate_removal(&mut self, node: &str, observed_at: Timestamp, affected: &mut Affected) {
         let before = self.node_removals.get(node);
         let after = self.current_removal(node, observed_at);
@@ -188,14 +188,18 @@ impl State {
 
         let is_being_removed =
             |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
-        if is_being_removed(before) != is_being_removed(after.as_ref()) {
+        let starts_or_ends = is_being_removed(before) != is_being_removed(after.as_ref());
+        if starts_or_ends {
             // This can affect any handover, because a replacement pod does not count if its node is being removed.
             affected.add_workloads_in_handover(self, None);
         }
 
         // The drain state of a busy pod includes its deadline, which can change even if the node's deadline does not.
         let has_deadline = |removal: &NodeRemoval| removal.until().is_some();
-        if before.is_some_and(has_deadline) || after.as_ref().is_some_and(has_deadline) {
+        if starts_or_ends
+            || before.is_some_and(has_deadline)
+            || after.as_ref().is_some_and(has_deadline)
+        {
             affected.pods.extend(self.busy.selected_on(node));
         }
 

@@ -2,8 +2,8 @@
 //!
 //! A `Busy` hold blocks the eviction while the job runs, and at most until its deadline. The end of the job does not
 //! release the hold, because the webhook evaluates the pod's state on every request. A `Retire` hold is created for a
-//! pod that was idle when its eviction was requested. Its owner is deleted immediately, and the owner's finalizer
-//! decides when the pod is removed.
+//! pod that was idle when its eviction was requested. Its owner is deleted once the node has a removal signal, and the
+//! owner's finalizer decides when the pod is removed.
 //!
 //! # Active holds
 //!
@@ -39,7 +39,8 @@ use crate::busy::objects::{BusyPod, OwnerLookup};
 use crate::busy::rule::{OnBusy, OnIdle, State};
 use crate::busy::state::StateReason;
 use crate::busy::time::{earliest, saturating_add};
-use crate::node_removal::client_deadline;
+use crate::drain::DEFAULT_ABANDON_AFTER;
+use crate::node_removal::{self, client_deadline};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
@@ -58,6 +59,12 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
         let sequence = match (hold.status.phase, observed) {
             (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
             (_, None) => complete_hold(input, hold, plan),
+            // The job gets a `Busy` hold with its own deadline.
+            (_, Some(observed)) if is_overtaken_by_job(hold, observed) => {
+                vec![Action::DeleteHold {
+                    hold: hold.object(),
+                }]
+            }
             // The hold can be `Completed` if no rule selected the pod for a while.
             (Phase::Released | Phase::Completed, Some(observed)) => {
                 delete_if_abandoned(input, hold, observed, plan)
@@ -70,6 +77,19 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
             plan.sequences.push(sequence);
         }
     }
+}
+
+/// Returns whether the pod has started a job, although a `Retire` hold that did not delete its owner remains.
+fn is_overtaken_by_job(hold: &HoldView, observed: &ObservedPod<'_>) -> bool {
+    let has_spared_owner = (awaits_node_removal(hold) || hold.status.phase.is_released())
+        && matches!(observed.owner, OwnerLookup::Owner(owner) if !owner.terminating);
+    hold.spec.reason == HoldReason::Retire
+        && has_spared_owner
+        && observed.verdict.state == State::Busy
+}
+
+fn awaits_node_removal(hold: &HoldView) -> bool {
+    hold.status.reason == node_removal::AWAITED
 }
 
 /// Completes the hold of a pod that no longer exists or that no rule selects. If the pod exists and is neither
@@ -85,6 +105,7 @@ fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Act
     let outcome = match hold.status.outcome {
         Some(known) => known,
         None if pod_exists => Outcome::NotNeeded,
+        None if awaits_node_removal(hold) => Outcome::VictimGone,
         None if hold.spec.reason == HoldReason::Retire => Outcome::Retired,
         None if is_job_finished(&hold.status.reason) => Outcome::JobEnded,
         None => Outcome::VictimGone,
@@ -142,6 +163,14 @@ fn delete_if_abandoned(
     let Some(mut quiet_since) = observed.evictable_since else {
         return Vec::new();
     };
+
+    // Until its release, a `Retire` hold denied the eviction. Even a slow client must get the chance to retry.
+    if hold.spec.reason == HoldReason::Retire
+        && let Some(released_at) = hold.status.released_at
+    {
+        let until = saturating_add(released_at, DEFAULT_ABANDON_AFTER);
+        return delete_at(until, hold, plan, input.now);
+    }
 
     // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
     // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
@@ -217,7 +246,9 @@ fn end_of_hold(
         return None;
     }
 
-    let message = if hold.spec.reason == HoldReason::Retire {
+    let message = if awaits_node_removal(hold) {
+        "timed out waiting for the node to be cordoned".to_owned()
+    } else if hold.spec.reason == HoldReason::Retire {
         "timed out waiting for the deletion of the pod's owner".to_owned()
     } else {
         format!("timed out waiting for the job to finish (maxBusy of busy rule {name})")
@@ -263,7 +294,8 @@ fn end_of_recovery_hold(
     }
 }
 
-/// Deletes the pod's owner once. An `Active` hold means that the owner is already deleted.
+/// Deletes the pod's owner once. The webhook does not authenticate its callers by default, so the node must have a
+/// removal signal.
 ///
 /// The object must be the owner that the rule resolves, be namespaced, and have no other unfinished pod that a rule
 /// selects: a hold does not authorize deleting whatever it specifies. Unless the owner is terminating, a hold that
@@ -277,7 +309,8 @@ fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec
     let kind = GroupKind::new(&workload.group, &workload.kind);
     let is_resolved_owner = owner_rule.kind == kind && *owner.uid == *workload.uid;
     let may_delete = is_resolved_owner && !owner.namespace.is_empty() && input.siblings == 0;
-    if hold.status.phase == Phase::Active || !may_delete {
+    let is_deleted = hold.status.phase == Phase::Active && !awaits_node_removal(hold);
+    if is_deleted || !may_delete {
         return Vec::new();
     }
 
@@ -292,6 +325,10 @@ fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec
     if owner.terminating {
         // Another client deleted the owner, or an earlier reconcile did and then failed to update the hold.
         return vec![update_hold(hold, status), on_node];
+    }
+
+    if !input.node.has_removal_signal() {
+        return await_node_removal(hold, &owner_title);
     }
 
     let deletion = Action::DeleteOwner {
@@ -314,6 +351,20 @@ fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec
         note,
     ));
     vec![deletion, update_hold(hold, status), on_pod, on_node]
+}
+
+/// Activates a `Retire` hold without deleting the owner, so that the webhook keeps denying the eviction.
+fn await_node_removal(hold: &HoldView, owner_title: &str) -> Vec<Action> {
+    if awaits_node_removal(hold) {
+        return Vec::new();
+    }
+    let status = HoldStatus {
+        phase: Phase::Active,
+        reason: node_removal::AWAITED.to_owned(),
+        message: format!("waiting for the node to be cordoned before {owner_title} is deleted"),
+        ..hold.status.clone()
+    };
+    vec![update_hold(hold, status)]
 }
 
 /// Activates a `Busy` hold, and keeps the pod's state in its status up to date. Only the activation creates Events.

@@ -13,6 +13,7 @@ use serde_json::json;
 use crate::answer::{Allowed, Answer, Held};
 use crate::busy::eviction::{Decision, Facts, PassReason, ReadSource, ReplicaMemory, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
+use crate::busy::node_drain::NodeDrain;
 use crate::busy::testing::{Scene, hold, moment, rule_of};
 use crate::busy::{OnBusy, OnIdle, OnUnknown, State};
 use crate::drain::Moment;
@@ -172,7 +173,10 @@ fn format_step(step: &Step) -> String {
 }
 
 fn retiring(phase: &str) -> Scene {
-    Scene::settled(phase).with(|scene| scene.rule.on_idle = OnIdle::DeleteOwner)
+    Scene::settled(phase).with(|scene| {
+        scene.rule.on_idle = OnIdle::DeleteOwner;
+        scene.node = NodeDrain::Cordoned;
+    })
 }
 
 #[test]
@@ -264,6 +268,7 @@ fn decision_follows_rule_for_each_state() {
             for ((on_busy, read), expected) in combinations.into_iter().zip(expected) {
                 let scene = Scene::settled(state).with(|scene| {
                     scene.pod.phase = phase;
+                    scene.node = NodeDrain::Cordoned;
                     (scene.rule.on_busy, scene.rule.on_idle) = (on_busy, on_idle);
                 });
                 let step = Case {
@@ -625,8 +630,18 @@ fn pod_is_retired_after_long_busy_hold() {
         .with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
     assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
     case.scene.set_owner_phase("Idle");
+    case.scene.node = NodeDrain::Cordoned;
     case.read = ReadSource::Live;
     assert_eq!(case.request_eviction(true), "hold OwnerRetiring");
+}
+
+#[test]
+fn slow_client_is_released_if_the_hold_for_a_removal_signal_is_not_recorded() {
+    let mut case = Case::live(retiring("Idle").with(|scene| scene.node = NodeDrain::None));
+    assert_eq!(case.request_eviction(false), "hold AwaitingNodeRemoval");
+
+    let mut case = case.after(300);
+    assert_eq!(case.request_eviction(false), "allow NotRecorded");
 }
 
 /// This happens if there is no leader, the controller lacks permission to delete, or the owner has other pods.

@@ -25,8 +25,12 @@ fn held() -> Scene {
     pending().with(Scene::settle)
 }
 
-/// Returns an idle worker with a pending `Retire` hold.
+/// Returns an idle worker with a pending `Retire` hold, on a cordoned node.
 fn retired() -> Scene {
+    retired_without_cordon().with(|scene| scene.node = NodeDrain::Cordoned)
+}
+
+fn retired_without_cordon() -> Scene {
     Scene::settled("Idle")
         .with(|scene| scene.rule.on_idle = OnIdle::DeleteOwner)
         .holding(HoldReason::Retire, 0)
@@ -522,7 +526,7 @@ fn shared_or_terminating_owner_is_not_deleted() {
             existing_uid: Some(&scene.pod.uid),
             siblings,
             holds: scene.holds.iter().collect(),
-            node: NodeDrain::None,
+            node: scene.node,
             history_ttl: SignedDuration::from_hours(1),
             now: scene.now,
         };
@@ -661,8 +665,48 @@ fn retire_hold_expires_with_event() {
 }
 
 #[test]
+fn owner_is_deleted_only_on_a_node_with_a_removal_signal() {
+    for node in [NodeDrain::None, NodeDrain::Unknown] {
+        let mut scene = retired_without_cordon().with(|scene| scene.node = node);
+        assert_eq!(
+            format_plan(&scene.reconcile_once()),
+            [[format!("{RETIRE}: Active AwaitingNodeRemoval")]]
+        );
+        assert_eq!(format_plan(&scene.plan()), NOTHING);
+
+        scene.node = NodeDrain::Cordoned;
+        let actions = format_plan(&scene.plan());
+        assert_eq!(actions[0][0], "Runner.ci.example w runner-1: delete");
+    }
+}
+
+#[test]
+fn retire_hold_without_a_removal_signal_expires() {
+    let mut scene = retired_without_cordon().with(Scene::settle).at(6 * 3600);
+    assert_eq!(
+        note(&scene.reconcile_once()),
+        "Hold released: timed out waiting for the node to be cordoned"
+    );
+
+    // The descheduler retries every five minutes, and must find the release.
+    let scene = scene.at(6 * 3600 + 5 * 60).with(Scene::settle);
+    assert_eq!(status(&scene).phase, Phase::Released);
+    let scene = scene.at(7 * 3600).with(Scene::settle);
+    assert_eq!(scene.holds, []);
+}
+
+#[test]
+fn job_ends_a_retire_hold_that_awaits_a_removal_signal() {
+    let mut scene = retired_without_cordon().with(Scene::settle);
+    scene.set_owner_phase("Busy");
+    scene.settle();
+    assert_eq!(scene.holds, []);
+}
+
+#[test]
 fn holds_are_reconciled_in_stable_order() {
     let mut scene = pending().holding(HoldReason::Retire, 5);
+    scene.node = NodeDrain::Cordoned;
     scene.rule.on_idle = OnIdle::DeleteOwner;
     let expected = [
         vec![

@@ -32,6 +32,17 @@ fn workload_is_skipped_if_an_additional_pod_is_unwanted_or_skews_its_spread() {
             drained().with(|scene| scene.deployment.strategy = Strategy::Recreate),
             Err(Skip::NoSurge),
         ),
+        (
+            drained().with(|scene| scene.deployment.template.is_data_store = true),
+            Err(Skip::Unsupported(policy::Unsupported::DataStore)),
+        ),
+        (
+            drained().with(|scene| {
+                scene.deployment.template.is_data_store = true;
+                scene.deployment.handover = Some("Auto".into());
+            }),
+            Ok(()),
+        ),
         (spread(1), Ok(())),
         (spread(2), Err(Skip::RequiredSpread)),
     ];
@@ -60,6 +71,27 @@ fn pod_is_evicted_only_if_its_replacement_becomes_available() {
             (is_ready, is_ready)
         );
     }
+}
+
+#[test]
+fn handover_finishes_if_a_scale_down_leaves_one_writer() {
+    let mut scene = drained();
+    let is_paused = |scene: &Scene| {
+        let writer = scene
+            .clone()
+            .with(|scene| scene.deployment.template.has_writable_volume = true);
+        check_ongoing(&writer.workload()).is_err()
+    };
+    assert!(is_paused(&scene));
+
+    step(&mut scene, 0);
+    assert!(!is_paused(&scene));
+
+    scene.deployment.template.has_writable_volume = true;
+    scene.add_pod("new").ready_since = Some(after(2));
+    step(&mut scene, 30);
+    step(&mut scene, 90);
+    assert!(scene.pods[0].terminating);
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use crate::action::Action;
 use crate::handover::min_ready::MIN_READY_LABEL;
 use crate::testing::{Scene, after, describe_plan};
-use crate::view::Strategy;
 
 #[test]
 fn restart_raises_min_ready_only_for_pods_without_a_pre_stop_hook() {
@@ -33,11 +32,7 @@ fn restart_raises_min_ready_only_for_pods_without_a_pre_stop_hook() {
                 .with(|scene| scene.deployment.progress_deadline_seconds = Some(3)),
             None,
         ),
-        (
-            "Recreate",
-            no_hook.with(|scene| scene.deployment.strategy = Strategy::Recreate),
-            None,
-        ),
+        ("Recreate", no_hook.recreated(), None),
     ];
     for (name, scene, expected) in table {
         let raised = scene

@@ -37,10 +37,14 @@ fn a_steady_workload_is_restarted_once() {
     };
     check(vec![
         ("RollingUpdate", Scene::requested(), RESTART),
+        ("Recreate", Scene::requested().recreated(), RESTART),
         (
-            "Recreate",
+            "Recreate, on a node without a removal signal",
             Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate),
-            RESTART,
+            &[
+                "web-7d9f-x-web7d9fx: Active AwaitingNodeRemoval",
+                "event: EvictionHeld",
+            ],
         ),
         (
             "the hold was updated but the restart failed: both are retried, without a duplicate Event",

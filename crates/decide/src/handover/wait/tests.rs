@@ -5,7 +5,7 @@ use crate::action::Action;
 use crate::policy::Mode;
 use crate::testing::{NEW, START, Scene, after, pod, replica_set};
 use crate::view::hold::HoldTrigger;
-use crate::view::{Gate, PodPhase, Starting, Startup, Strategy};
+use crate::view::{Gate, PodPhase, Starting, Startup};
 
 const NO_HELP: Outlook = Outlook {
     is_node_being_added: false,
@@ -519,8 +519,7 @@ fn recreate_is_not_restarted_while_a_budget_denies_the_eviction() {
         (Some(true), Some(WaitReason::Budget)),
         (Some(false), None),
     ] {
-        let mut scene =
-            Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate);
+        let mut scene = Scene::requested().recreated();
         let plan = scene.plan_with(
             None,
             outlook.map(|budget_denies| Outlook {

@@ -240,9 +240,17 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
         ),
         (
             "nothing was done yet, Recreate",
-            Case::new(recreate(Scene::requested())),
+            Case::new(recreate(Scene::requested()))
+                .with(|case| case.node = Some(crate::testing::cordoned_long_ago())),
             "AwaitingRestart",
             "waiting for Belay to restart Deployment web; strategy Recreate stops this pod first",
+        ),
+        (
+            "Recreate, on a node without a removal signal",
+            Case::new(recreate(Scene::requested())),
+            "AwaitingNodeRemoval",
+            "waiting for the node to be cordoned, because a restart of Deployment web stops this pod first \
+             (strategy Recreate)",
         ),
         (
             "the restart was written",

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use jiff::Timestamp;
 
 use super::Config;
 use crate::handover::Workload;
 use crate::node_removal::NodeRemoval;
-use crate::testing::deployment;
+use crate::testing::{cordoned_long_ago, deployment};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
 use crate::view::{
     DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy,
 };
+
+static CORDON: LazyLock<NodeRemoval> = LazyLock::new(cordoned_long_ago);
 
 pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
@@ -224,6 +227,8 @@ impl ClusterState {
             .holds
             .iter()
             .filter(|hold| hold.status.phase != Phase::Completed);
+        let cordons = self.cordoned.iter().map(|node| (*node, &*CORDON));
+        let signals = self.removal.iter().map(|removal| (NODES[0], removal));
         let mut workload = Workload {
             deployment: &self.deployment,
             replica_sets: self.sets.iter().collect(),
@@ -234,11 +239,7 @@ impl ClusterState {
                 .copied()
                 .chain(open.map(|hold| &*hold.spec.victim_node))
                 .collect(),
-            node_removals: self
-                .removal
-                .iter()
-                .map(|removal| (NODES[0], removal))
-                .collect(),
+            node_removals: cordons.chain(signals).collect(),
             autoscaler: None,
             exclusive_claim: None,
             unreachable_nodes: BTreeSet::new(),

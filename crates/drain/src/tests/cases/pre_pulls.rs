@@ -368,7 +368,7 @@ fn missing_image_keeps_the_pod() {
         Case {
             name: "--accept restarts",
             exit_codes: &[5],
-            lines: &["exit with 5*image db (manifest unknown)*--accept shop/db"],
+            lines: &["exit with 5*image db-app (manifest unknown)*--accept shop/db"],
             absent: &["Evicted"],
             ..with(Pulls::NotFound)
         },

@@ -100,12 +100,17 @@ pub(super) fn grace_period(workload: &Workload) -> Seconds {
     workload.shutdown + 5
 }
 
+/// An image named `db` would be a data store without a volume.
+pub(super) fn image_of(workload: &str) -> String {
+    format!("{workload}-app")
+}
+
 pub(super) fn pod_spec(workload: &Workload) -> Value {
     let mut spec = json!({
         "terminationGracePeriodSeconds": grace_period(workload),
         "containers": [{
             "name": "main",
-            "image": workload.name,
+            "image": image_of(workload.name),
             "resources": {"requests": {"cpu": format!("{}m", workload.millicores)}},
             "readinessProbe": {"tcpSocket": {"port": 80}},
         }],

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod as Manifest;
 use serde_json::{Value, json};
 
+use super::app::image_of;
 use super::kubelet::Kubelet;
 use super::{Model, Rendered, error, parse, timestamp};
 use crate::pod::Pod;
@@ -166,7 +167,11 @@ impl Model {
                 is_dry_run,
             } => self.create_pre_pull(name, json!(manifest), *is_dry_run),
             PrePullRequest::FindCopies { image } => {
-                let copies = self.images.copies.keys().filter(|(_, copy)| copy == image);
+                let copies = self
+                    .images
+                    .copies
+                    .keys()
+                    .filter(|(_, copy)| image_of(copy) == *image);
                 Ok(Reply::Copies(
                     copies.map(|(node, _)| node.clone()).collect(),
                 ))
@@ -214,7 +219,9 @@ impl Model {
     ) -> Result<Reply, RequestError> {
         let image = document["spec"]["containers"][0]["image"].as_str().unwrap();
         let mut workloads = self.apps.iter().map(|app| app.workload.name);
-        let image = workloads.find(|name| *name == image).unwrap_or(TEST_POD);
+        let image = workloads
+            .find(|name| image_of(name) == image)
+            .unwrap_or(TEST_POD);
         match self.images.pulls.get(image) {
             Some(Pulls::Forbidden) => {
                 return Err(error(ErrorKind::Rejected, "you lack permission"));

@@ -8,20 +8,6 @@ fn with_container(container: &Value) -> Vec<Value> {
     objects
 }
 
-/// Returns the cluster, and what a snapshot and an anonymized snapshot retain of it.
-fn in_every_form(objects: &[Value]) -> [Cluster; 3] {
-    let saved = |cluster: Cluster| {
-        let mut text = Vec::new();
-        cluster.write(&mut text).unwrap();
-        read(&String::from_utf8(text).unwrap())
-    };
-    [
-        cluster(objects),
-        saved(cluster(objects)),
-        saved(cluster(objects).anonymised().unwrap()),
-    ]
-}
-
 #[test]
 fn data_store_gets_no_opt_in() {
     struct Case {

@@ -452,10 +452,17 @@ fn command_is_suggested_only_if_it_would_hand_the_pod_over() {
         (strict.annotated("belay.dev/handover", "Auto"), true),
     ] {
         let impact = case.with_kubectl().findings[0].impact;
-        assert_eq!(
-            (impact.is_preventable, impact.is_preventable_by_drain),
-            (true, expected)
-        );
+        assert_eq!(impact.is_preventable_by_drain, expected);
+    }
+}
+
+#[test]
+fn webhook_is_credited_only_with_workloads_that_get_or_have_an_opt_in() {
+    let service = object("v1", "Service", "web", &json!({"selector": {"app": "web"}}));
+    let server = on(&["n1"]).change(|case| case.objects.push(service));
+    let annotated = on(&["n1"]).annotated("belay.dev/handover", "Auto");
+    for (case, expected) in [(server, 1), (on(&["n1"]), 0), (annotated, 1)] {
+        assert_eq!(case.with_kubectl().preventable, Some(expected));
     }
 }
 

@@ -10,6 +10,8 @@
 //! | `0.5.0-data-store.json` | commit `f7c871e8` | `belay snapshot --from data-store.json` |
 //! | `0.6.0.json` | commit `6aafeabf` | `belay snapshot --from dump.json` |
 //! | `0.6.0-data-store.json` | commit `6aafeabf` | `belay snapshot --from data-store.json` |
+//! | `0.7.0.json` | commit `6cf3dba2` | `belay snapshot --from dump.json` |
+//! | `0.7.0-data-store.json` | commit `6cf3dba2` | `belay snapshot --from data-store.json` |
 
 use belay_forecast::{Drain, NodeSelection, Query};
 use belay_plan_types::{PlanOptions, Reason, WarningReason};
@@ -109,6 +111,12 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
             &REPORTED,
             true,
         ),
+        (
+            "0.7.0",
+            include_str!("releases/0.7.0.json"),
+            &REPORTED,
+            true,
+        ),
     ];
     for (name, text, reported, has_names) in table {
         let comparable = |findings: Vec<&str>| {
@@ -154,9 +162,17 @@ fn snapshots_of_releases_keep_their_dependents_and_data_stores() {
             text: include_str!("releases/0.6.0-data-store.json"),
             knows_data_store: true,
         },
+        Case {
+            name: "0.7.0",
+            text: include_str!("releases/0.7.0-data-store.json"),
+            knows_data_store: true,
+        },
     ] {
         let forecast = json!(forecast_all(case.text));
-        let outage = &forecast["findings"][0];
+        let mut findings = forecast["findings"].as_array().unwrap().iter();
+        let outage = findings
+            .find(|finding| finding["reason"] == "NoReplicaLeft")
+            .unwrap();
         assert_eq!(
             outage["workload"], "Deployment/shop/orders",
             "{}",

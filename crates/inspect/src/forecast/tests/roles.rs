@@ -68,7 +68,10 @@ impl Case {
         pod["metadata"]["labels"] = json!({"cnpg.io/cluster": "db", "cnpg.io/instanceName": name});
         pod["spec"]["nodeName"] = json!(instance.node);
         pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 5432}]);
-        pod["spec"]["volumes"] = json!([{"name": "scratch-data", "emptyDir": {}}]);
+        pod["spec"]["volumes"] = json!([
+            {"name": "scratch-data", "emptyDir": {}},
+            {"name": "pgdata", "nfs": {"server": "files", "path": "/"}},
+        ]);
 
         if self.is_pinned {
             pod["spec"]["nodeSelector"] =

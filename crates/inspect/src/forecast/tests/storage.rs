@@ -214,7 +214,7 @@ fn only_copy_of_data_is_more_than_a_warning() {
         Case {
             name: "a single database on emptyDir",
             objects: database(&["node-1"], data_directory),
-            expected: &[NoReplicaLeft, OnlyCopyLost],
+            expected: &[OnlyCopyLost, NoReplicaLeft],
             ..Case::default()
         },
         Case {
@@ -224,27 +224,34 @@ fn only_copy_of_data_is_more_than_a_warning() {
             ..Case::default()
         },
         Case {
+            name: "a database whose replicas share the node",
+            objects: database(&["node-1", "node-1"], data_directory),
+            expected: &[OnlyCopyLost, NoReplicaLeft],
+            ..Case::default()
+        },
+        Case {
             name: "a database whose second replica is Pending",
             objects: with_pending_replica(database(&["node-1", ""], data_directory)),
-            expected: &[NoReplicaLeft, OnlyCopyLost],
+            expected: &[OnlyCopyLost, NoReplicaLeft],
             ..Case::default()
         },
         Case {
             name: "a local volume of a running pod on a deleted node",
             objects: [local_volume("node-1"), with_claim(&["node-1"])].concat(),
             client: "eks",
-            expected: &[NoReplicaLeft, NoNodeForReplacement, NodeDataLost],
+            expected: &[NodeDataLost, NoReplicaLeft, NoNodeForReplacement],
             ..Case::default()
         },
         Case {
-            name: "a database's temporary directory",
+            name: "a database without a data volume",
             objects: database(&["node-1"], "/tmp"),
+            expected: &[OnlyCopyLost, NoReplicaLeft],
             ..Case::default()
         },
         Case {
             name: "a deleted claim",
             objects: deleted_claim("Delete"),
-            expected: &[NoReplicaLeft, NoNodeForReplacement, OnlyCopyLost],
+            expected: &[OnlyCopyLost, NoReplicaLeft, NoNodeForReplacement],
             ..Case::default()
         },
         Case {
@@ -274,6 +281,35 @@ fn only_copy_of_data_is_more_than_a_warning() {
             ..Case::default()
         },
     ]);
+}
+
+#[test]
+fn replacement_has_no_copy_if_the_next_drain_can_start_before_it_is_ready() {
+    for (name, budgets, is_lost) in [
+        ("no budget", Vec::new(), true),
+        ("a budget", budget(), false),
+    ] {
+        let objects = [
+            ["node-1", "node-2", "node-3"].map(ready_node).into(),
+            database(&["node-1", "node-2"], "/var/lib/postgresql/data"),
+            budgets,
+        ];
+        let query = Query::Drain(Drain {
+            nodes: NodeSelection::Named(vec!["node-1".into(), "node-2".into()]),
+            ..drain_by("kubectl")
+        });
+
+        let findings = forecast_of(cluster(&objects.concat()), &query).findings;
+
+        let lost = findings
+            .iter()
+            .find(|finding| finding.reason == OnlyCopyLost);
+        assert_eq!(
+            lost.map(|finding| finding.certain),
+            is_lost.then_some(false),
+            "{name}"
+        );
+    }
 }
 
 #[test]

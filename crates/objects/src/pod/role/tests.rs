@@ -4,6 +4,7 @@ use super::*;
 fn image_of_a_server_is_a_data_store() {
     for image in [
         "redis",
+        "example.com/postgres-fips",
         "postgres:15.7-alpine",
         "localhost:5000/mysql:8@sha256:ab",
         "registry.example.com/hub-proxy/rabbitmq:3-management",
@@ -15,10 +16,23 @@ fn image_of_a_server_is_a_data_store() {
         "quay.io/sclorg/postgresql-16-c9s",
         "example.com/mysql8",
         "neo4j:5",
-        "ghcr.io/dexidp/dex:v2.45.1",
+        "victoriametrics/victoria-metrics:v1.110.0",
     ] {
         let role = ContainerRole::of_container("metrics", image, std::iter::empty());
         assert_eq!(role, Some(ContainerRole::DataStore), "{image}");
+    }
+}
+
+#[test]
+fn server_that_starts_empty_is_a_volatile_store() {
+    for (image, port) in [
+        ("ghcr.io/dexidp/dex:v2.45.1", 5556),
+        ("memcached:1.6-alpine", 8080),
+        ("nats:2", 8080),
+        ("example.com/custom", 11211),
+    ] {
+        let role = ContainerRole::of_container("main", image, [port].into_iter());
+        assert_eq!(role, Some(ContainerRole::VolatileStore), "{image}");
     }
 }
 
@@ -91,25 +105,16 @@ fn port_of_a_server_counts_unless_the_container_is_a_helper() {
 }
 
 #[test]
-fn first_container_that_is_not_a_helper_decides() {
+fn only_a_server_that_keeps_data_counts_after_an_unknown_container() {
+    let volatile = Some(ContainerRole::VolatileStore);
     let store = Some(ContainerRole::DataStore);
     let helper = Some(ContainerRole::Helper);
 
-    assert!(keeps_data([store, None].into_iter()));
-    assert!(keeps_data([helper, store].into_iter()));
-    assert!(!keeps_data([None, store].into_iter()));
-    assert!(!keeps_data([helper].into_iter()));
-}
-
-#[test]
-fn log_shipper_or_backup_before_a_server_does_not_hide_it() {
-    for image in [
-        "fluent/fluent-bit:3",
-        "grafana/promtail",
-        "example.com/postgres-backup-local",
-    ] {
-        let roles = [image, "postgres"]
-            .map(|image| ContainerRole::of_container("main", image, std::iter::empty()));
-        assert!(keeps_data(roles.into_iter()), "{image}");
-    }
+    assert_eq!(data_store([store, None].into_iter()), store);
+    assert_eq!(data_store([helper, store].into_iter()), store);
+    assert_eq!(data_store([None, store].into_iter()), store);
+    assert_eq!(data_store([volatile, store].into_iter()), store);
+    assert_eq!(data_store([helper, volatile].into_iter()), volatile);
+    assert_eq!(data_store([None, volatile].into_iter()), None);
+    assert_eq!(data_store([helper].into_iter()), None);
 }
