@@ -129,7 +129,7 @@ struct RestartHandover<'a> {
 
 impl RestartHandover<'_> {
     fn awaited(&self) -> Awaited<'_> {
-        Awaited::for_restart(self.workload, self.victim, self.situation.clone())
+        Awaited::for_restart(self.workload, self.victim, self.situation)
     }
 
     /// Ends the hold if a replacement is available, the deadline has passed or the drain was abandoned. An abandoned

@@ -55,7 +55,7 @@ pub struct Workload<'a> {
 }
 
 /// The state of a workload relative to one held pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Situation<'a> {
     /// A pod of the newest revision is available on another node that is not being removed, so the hold can end. After
     /// a scale-up, a pod of the held pod's own revision also counts.
