@@ -42,7 +42,7 @@ bindAddress: "[::]"
 # Port of the plain HTTP server for `/livez`, `/readyz` and `/metrics`.
 adminPort: 8080
 # Maximum API writes per second for each replica, shared by all capabilities.
-writesPerSecond: 20
+writesPerSecond: 100
 
 crds:
   # Install and upgrade the CRDs with the Helm release. Otherwise, apply the output of `belay crds`.
@@ -74,7 +74,7 @@ evictionHold:
   # Deny the eviction of a protected pod until a replacement pod is available or the deadline passes.
   enabled: true
   # How long to keep a completed EvictionHold before deleting it.
-  historyTTL: 1h
+  historyTTL: 72h
   # Namespaces in which Belay holds no evictions and sets no busy hints or deletion costs. The API server does not call
   # Belay for them. The release namespace and `kube-system` are always excluded. In `Execute` mode, the pods of the other
   # listed namespaces keep their nodes.
@@ -116,18 +116,21 @@ evictionHold:
     # Autoscaler.
     abandonAfter: 6m
   defaultPolicy:
-    # Apply a default policy to Deployments that no HandoverPolicy selects.
+    # Keep the last available pod of every Deployment during a drain, without a change to its manifest. The namespace
+    # label `belay.dev/protect=true` does that for one namespace, even if this is false.
     enabled: false
-    # Namespaces that the default policy applies to. `"*"` matches all namespaces that are not excluded.
+    # Limit `enabled` to these namespaces. If empty, it applies to all namespaces that are not excluded.
     namespaces: []
-    # Handover method: `Auto` (recommended), `Detach`, `Restart` or `Scale`. This and the following values are those of
-    # a HandoverPolicy's `spec`. See docs/reference/crds.md.
-    handover: Restart
+    # Label selectors of Deployments that the default policy skips, as `[{matchLabels: {app: bot}}]`.
+    exclude: []
+    # Handover method: `Auto`, `Detach`, `Restart` or `Scale`. This and the following values are those of a
+    # HandoverPolicy's `spec`, and also apply to workloads that opt in with an annotation. See docs/reference/crds.md.
+    handover: Auto
     # When a handover starts: `OnEviction`, or `OnDoom` to also start on a node removal signal.
     trigger: OnEviction
-    # Maximum number of replicas that `Scale` adds.
+    # Maximum number of replicas that `Scale` adds to an annotated workload.
     surgeReplicas: 1
-    # Maximum number of a Deployment's pods that `Detach` replaces concurrently.
+    # Maximum number of an annotated Deployment's pods that `Detach` replaces concurrently.
     maxDetachedPods: 10
     # Timeout of a hold, in seconds.
     readinessDeadlineSeconds: 600
@@ -135,6 +138,8 @@ evictionHold:
     onFailure: Release
     # Action if a handover makes no progress: `Release` the pod early, or `Wait` until the timeout.
     onBlocked: Release
+    # Seconds of the `preStop` sleep that new pods get if a Service selects them and they have no hook. 0 disables it.
+    preStopSeconds: 5
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
 # message are unset by default. All other values shown are the defaults.

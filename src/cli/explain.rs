@@ -10,10 +10,10 @@ use belay_snapshot::Ignore;
 use clap::{Args, ValueHint};
 
 use self::subject::{Kind, Subject};
-use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
 use super::source::SourceArgs;
+use super::{LogArgs, UsageError};
 
 pub(super) const HELP: &str = "Types:
   pod (pods, po)
@@ -25,11 +25,16 @@ pub(super) const HELP: &str = "Types:
       that the next scale-down of each workload on it would remove.
   workload (deployment, deployments, deploy)
       The policy that protects a Deployment, the result of evicting each of its
-      pods now, and its holds and surge.
+      pods in a drain now, and its holds and surge.
+  workloads, without a name
+      One line for each Deployment, Rollout and StatefulSet: whether it is
+      protected, why not, and its last hold. With --config, this is a preview.
   rollout (rollouts, ro)
       The same as workload, for a Rollout of Argo Rollouts.
 
 Examples:
+  belay explain workloads -A
+  belay explain workloads -A --from cluster.json.gz --config values.yaml
   belay explain pod runner-abc12 -n ci
   belay explain pod/runner-abc12 -n ci -o json
   belay explain pod ci/runner-abc12 --context production
@@ -52,6 +57,9 @@ pub(super) struct ExplainArgs {
     /// Namespace of the object. Defaults to the context's namespace.
     #[arg(short, long)]
     namespace: Option<String>,
+    /// List the workloads of all namespaces.
+    #[arg(short = 'A', long, conflicts_with_all = ["namespace", "name"])]
+    all_namespaces: bool,
     /// Belay's Helm values or configuration file. Defaults to Belay's ConfigMap.
     #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
     config: Option<PathBuf>,
@@ -68,6 +76,14 @@ pub(super) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
+    if args.subject.is_workload_list() && args.name.is_none() {
+        return list_workloads(&args).await;
+    }
+    if args.all_namespaces {
+        let message = "--all-namespaces applies only to a list: use `belay explain workloads -A`";
+        return Err(UsageError(message.to_owned()).into());
+    }
+
     let object = args
         .subject
         .resolve(args.name.as_deref(), args.namespace.as_deref())?;
@@ -94,6 +110,16 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
             args.output.print(&report)
         }
     }
+}
+
+async fn list_workloads(args: &ExplainArgs) -> anyhow::Result<()> {
+    let explainer = create_explainer(args).await?;
+    let namespace = match &args.namespace {
+        None if !args.all_namespaces => Some(args.connect.namespace().await?),
+        specified => specified.clone(),
+    };
+    args.output
+        .print(&explainer.workloads(namespace.as_deref()).await?)
 }
 
 /// Creates an explainer for the live cluster, or for the files of `--from`.

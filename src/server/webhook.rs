@@ -20,7 +20,7 @@ use belay_cluster::cache::steering::SteeringCache;
 use belay_cluster::cache::trust::Trust;
 use belay_cluster::client;
 use belay_cluster::live::pods::LiveReader;
-use belay_cluster::populate::detect_eviction_requests;
+use belay_cluster::populate::{detect_eviction_requests, watch_services};
 use belay_cluster::tasks::lower_thread_priority;
 use belay_cluster::watch;
 use belay_webhook::bindings::BindingState;
@@ -91,8 +91,12 @@ async fn serve(
     let mut startup = StartupConfig::load(options)?;
     let index = Index::new(std::mem::take(&mut startup.rules));
     let cost_model = startup.cost_model().map(Cluster::only_ranks);
-    let process =
+    let mut process =
         Process::start(options, startup, index, cost_model, background, Some(lists)).await?;
+    if process.config.eviction_hold.enabled {
+        let services = watch_services(&process.watches, &process.index);
+        process.health.push(services);
+    }
 
     // A connection is driven by the runtime that opened it, so live reads need a separate client from the watches.
     let live_client = client::connect().await?;

@@ -82,7 +82,6 @@ fn each_mode_adds_exact_controller_permissions() {
     let [off, advise, execute] = ["Off", "Advise", "Execute"].map(without_steering);
     let read = [
         "persistentvolumes, limitranges, apps/daemonsets: list watch",
-        "policy/poddisruptionbudgets: watch",
         "storage.k8s.io/storageclasses, storage.k8s.io/csinodes, storage.k8s.io/csidrivers: list watch",
         "storage.k8s.io/volumeattachments, node.k8s.io/runtimeclasses, scheduling.k8s.io/priorityclasses: list watch",
         "resource.k8s.io/resourceslices, resource.k8s.io/resourceclaims, resource.k8s.io/deviceclasses: list watch",

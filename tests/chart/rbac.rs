@@ -115,11 +115,12 @@ const HOLD_READS: &[&str] = &[
     "pods, nodes, namespaces, apps/deployments, apps/replicasets: get list watch",
     "belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch",
     "autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: list watch",
-    "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims: list watch",
+    "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims, policy/poddisruptionbudgets: list watch",
     TERMINATION_READS,
 ];
 const PINNED_POD_READS: &[&str] = &["persistentvolumeclaims, persistentvolumes: get"];
-const HOLD_WEBHOOK_WRITES: &[&str] = &[
+const HOLD_WEBHOOK: &[&str] = &[
+    "services: list watch",
     "belay.dev/evictionholds: create delete",
     "belay.dev/evictionholds/status: patch",
 ];
@@ -128,9 +129,8 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "apps/replicasets: delete",
     "pods: patch",
     "pods/eviction: create",
-    "policy/poddisruptionbudgets: list",
     "resourcequotas: list watch",
-    "belay.dev/evictionholds: create delete",
+    "belay.dev/evictionholds: create patch delete",
     "lifecycle.k8s.io/evictions: list watch",
     "lifecycle.k8s.io/evictions/status: patch",
     "belay.dev/evictionholds/status, belay.dev/handoverpolicies/status: patch",
@@ -157,7 +157,7 @@ const BUSY_READS: &[&str] = &[
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
-    "belay.dev/evictionholds: create delete",
+    "belay.dev/evictionholds: create patch delete",
     "lifecycle.k8s.io/evictions: list watch",
     "lifecycle.k8s.io/evictions/status: patch",
     "belay.dev/evictionholds/status: patch",
@@ -203,7 +203,7 @@ pub(crate) fn components(objects: &Objects) -> [Permissions; 2] {
 fn eviction_hold_grants_exact_permissions() {
     let mut expected = expected(
         &[HOLD_READS],
-        &[HOLD_WEBHOOK_WRITES, PINNED_POD_READS],
+        &[HOLD_WEBHOOK, PINNED_POD_READS],
         &[HOLD_CONTROLLER_WRITES],
     );
     let without_probe =

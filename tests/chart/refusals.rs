@@ -140,9 +140,9 @@ fn out_of_range_deletion_cost_values_are_rejected() {
             &["deletionCost.standDownPeriod is 24h1s", "at most 24h"],
         ),
         (
-            with_value("writesPerSecond", json!(20)),
+            with_value("writesPerSecond", json!(100)),
             &[
-                "deletionCost.writesPerSecond (20) must be less than writesPerSecond (20)",
+                "deletionCost.writesPerSecond (100) must be less than writesPerSecond (100)",
                 "Lower the first value or raise the second",
             ],
         ),
@@ -390,11 +390,8 @@ fn selecting_an_excluded_namespace_is_rejected() {
     } });
     assert_rejected(&[
         (
-            default_policy(json!([]), json!([])),
-            &[
-                "defaultPolicy.namespaces is empty",
-                "applies to no Deployments",
-            ],
+            json!({ "evictionHold": { "defaultPolicy": { "exclude": [{}] } } }),
+            &["defaultPolicy.exclude contains an empty selector"],
         ),
         (
             default_policy(json!(["kube-system"]), json!([])),

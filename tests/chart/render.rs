@@ -273,7 +273,7 @@ fn configuration_file_has_the_expected_keys() {
     let expected = json!({
         "evictionHold": {
             "enabled": true,
-            "historyTTL": "1h",
+            "historyTTL": "72h",
             "excludedNamespaces": [],
             "ignoreEvictors": [],
             "ignoreRestarters": true,
@@ -282,7 +282,7 @@ fn configuration_file_has_the_expected_keys() {
             "defaultPolicy": {
                 "enabled": false,
                 "namespaces": [],
-                "handover": "Restart",
+                "handover": "Auto",
                 "trigger": "OnEviction",
                 "surgeReplicas": 1,
                 "readinessDeadlineSeconds": 600,
@@ -298,7 +298,7 @@ fn configuration_file_has_the_expected_keys() {
             "renewDeadline": "10s",
             "retryPeriod": "2s",
         },
-        "writesPerSecond": 20,
+        "writesPerSecond": 100,
     });
     assert_eq!(Objects::render(&json!({})).config(), expected);
 
@@ -668,7 +668,8 @@ fn notes_explain_opt_in_status_and_failure_policy() {
     }));
     for part in [
         "failurePolicy is Fail",
-        "without a HandoverPolicy in: shop",
+        "in these namespaces: shop",
+        "belay explain workloads --all-namespaces",
         "belay.dev/handover=Off",
     ] {
         assert!(strict.contains(part), "{part}: {strict}");

@@ -32,7 +32,7 @@ evictionHold:
     abandonAfter: {{ $hold.scale.abandonAfter }}
   defaultPolicy:
     enabled: {{ $hold.defaultPolicy.enabled }}
-    namespaces: {{ toJson $hold.defaultPolicy.namespaces }}
+    namespaces: {{ toJson ($hold.defaultPolicy.namespaces | default (ternary (list "*") list $hold.defaultPolicy.enabled)) }}
     handover: {{ $hold.defaultPolicy.handover }}
     trigger: {{ $hold.defaultPolicy.trigger }}
     surgeReplicas: {{ int $hold.defaultPolicy.surgeReplicas }}
@@ -44,6 +44,12 @@ evictionHold:
     {{- end }}
     {{- if ne $hold.defaultPolicy.onBlocked "Release" }}
     onBlocked: {{ $hold.defaultPolicy.onBlocked }}
+    {{- end }}
+    {{- if ne (int $hold.defaultPolicy.preStopSeconds) 5 }}
+    preStopSeconds: {{ int $hold.defaultPolicy.preStopSeconds }}
+    {{- end }}
+    {{- with $hold.defaultPolicy.exclude }}
+    exclude: {{ toJson . }}
     {{- end }}
 {{- with .Values.scope.namespaces }}
 scope:

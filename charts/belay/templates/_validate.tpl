@@ -116,6 +116,11 @@ value and the fix. config.yaml calls this template in every render.
 {{- fail (printf "evictionHold.scale.abandonAfter (%s) must be at least 4m30s. Cluster Autoscaler retries evictions after 3m or more, and Belay can record a request up to 1m late, so a shorter value would remove surge replicas between retries" $hold.scale.abandonAfter) -}}
 {{- end -}}
 
+{{- range $hold.defaultPolicy.exclude -}}
+{{- if not (or .matchLabels .matchExpressions) -}}
+{{- fail "evictionHold.defaultPolicy.exclude contains an empty selector, which would exclude every Deployment. Add matchLabels or matchExpressions, or remove it" -}}
+{{- end -}}
+{{- end -}}
 {{- if $hold.defaultPolicy.enabled -}}
 {{- $method := $hold.defaultPolicy.handover -}}
 {{- $isEnabled := get (dict "Restart" "belay.restarts" "Scale" "belay.scales" "Detach" "belay.detaches") $method -}}
@@ -124,9 +129,6 @@ value and the fix. config.yaml calls this template in every render.
 {{- end -}}
 {{- if and $hold.enabled $isEnabled (not (include $isEnabled .)) -}}
 {{- fail (printf "evictionHold.defaultPolicy.handover is %s, but evictionHold.%s.enabled is false, so the default policy would protect no pods. Change one of the two values" $method (lower $method)) -}}
-{{- end -}}
-{{- if not $hold.defaultPolicy.namespaces -}}
-{{- fail "evictionHold.defaultPolicy.enabled is true but evictionHold.defaultPolicy.namespaces is empty, so the policy applies to no Deployments. List namespaces, or use \"*\" for all that are not excluded" -}}
 {{- end -}}
 {{- range $hold.defaultPolicy.namespaces -}}
 {{- if has . $never -}}

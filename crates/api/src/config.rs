@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use belay_decide::hold::Rules;
-use belay_decide::policy::{DefaultPolicy, Mode};
+use belay_decide::policy::Mode;
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
@@ -35,7 +35,7 @@ pub use consolidation::{
 };
 pub use costs::DeletionCost;
 pub use exclusions::parse_namespace_exclusions;
-pub use handover::{DefaultPolicyConfig, MethodConfig, ScaleConfig};
+pub use handover::{DefaultPolicy, DefaultPolicyConfig, MethodConfig, ScaleConfig};
 pub use mistakes::Mistake;
 pub use node_removal::NodeRemovalConfig;
 pub use probe::Probe;
@@ -140,7 +140,7 @@ impl Default for EvictionHold {
     fn default() -> Self {
         Self {
             enabled: true,
-            history_ttl: Duration::from_hours(1),
+            history_ttl: Duration::from_hours(72),
             excluded_namespaces: Vec::new(),
             ignore_evictors: Vec::new(),
             ignore_restarters: true,
@@ -214,8 +214,9 @@ impl LeaderElection {
     }
 }
 
+/// A handover takes about nine writes, and the drain of ten nodes can start hundreds of handovers at once.
 fn default_writes_per_second() -> u32 {
-    20
+    100
 }
 
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {

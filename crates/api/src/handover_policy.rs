@@ -60,7 +60,8 @@ pub struct HandoverPolicySpec {
     /// Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
     /// use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
     /// creates the replacement; it does not modify the Deployment. Auto uses Detach. If that is disabled, cannot work or is
-    /// rejected, Auto uses Restart while the workload has one replica, and Scale otherwise.
+    /// rejected, Auto uses Restart while the workload has one replica, and Scale otherwise. With a selector, Auto skips
+    /// Deployments with the strategy Recreate or with maxSurge: 0.
     #[serde(default)]
     pub handover: HandoverMode,
     /// When a handover starts. OnEviction starts it when a client requests the pod's eviction. OnDoom also starts it
@@ -89,6 +90,12 @@ pub struct HandoverPolicySpec {
     /// What Belay does if a handover makes no progress. Defaults to Release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_blocked: Option<OnBlocked>,
+    /// Seconds of the preStop sleep that Belay adds to new pods that a Service selects and that have no preStop hook, so
+    /// that proxies remove a deleted pod before it stops. Belay raises the pod's grace period by as much. Defaults to 5.
+    /// 0 disables the sleep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 300))]
+    pub pre_stop_seconds: Option<i32>,
     /// Field manager that Belay uses to patch the pod template and the replica count. Set it if a GitOps tool removes
     /// changes made by other field managers; for Flux, use flux-client-side-apply. Defaults to belay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,13 +146,13 @@ pub enum TargetKind {
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum HandoverMode {
     /// Triggers one rollout of the Deployment, like `kubectl rollout restart`.
-    #[default]
     Restart,
     /// Temporarily adds replicas.
     Scale,
     /// Detaches the pod from its ReplicaSet.
     Detach,
     /// Chooses a method that works for the workload.
+    #[default]
     Auto,
 }
 

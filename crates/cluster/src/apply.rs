@@ -201,6 +201,9 @@ impl Applier {
             Action::UpdateHold { hold, status } => self.update_hold(hold, status).await,
             Action::RecordRequest { hold, at } => self.record_request(hold, *at).await,
             Action::DeleteHold { hold } => self.delete_hold(hold).await,
+            Action::ArchiveHold { hold, completed_at } => {
+                self.archive_hold(hold, *completed_at).await
+            }
 
             Action::PatchTemplate {
                 deployment,
@@ -315,6 +318,13 @@ impl Applier {
 
     async fn delete_hold(&self, hold: &ObjectRef) -> ActionResult {
         let write = holds::delete(&self.client, hold);
+        self.write("EvictionHold", describe_hold(hold), write)
+            .await?;
+        Ok(None)
+    }
+
+    async fn archive_hold(&self, hold: &ObjectRef, completed_at: Timestamp) -> ActionResult {
+        let write = holds::archive(&self.client, hold, completed_at);
         self.write("EvictionHold", describe_hold(hold), write)
             .await?;
         Ok(None)

@@ -14,5 +14,6 @@ pub mod pods;
 mod policies;
 pub mod probe;
 pub mod recreation;
+pub mod removal;
 pub mod schemas;
 pub mod snapshot;

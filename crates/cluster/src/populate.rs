@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
-use belay_core::labels::{IGNORE_SELECTOR, MEMBER_LABEL};
+use belay_core::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
 use belay_decide::busy::{Rule, WaitFor};
+use belay_decide::history::ARCHIVED_LABEL;
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
 use belay_decide::view::hold::HoldView;
@@ -27,8 +28,8 @@ use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
     AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
-    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, RelatedSink, TerminationSink,
-    TerminationSource,
+    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
+    TerminationSink, TerminationSource,
 };
 use crate::clock::Clock;
 use crate::project::cost::CostExclusions;
@@ -38,7 +39,7 @@ use crate::project::{self, termination};
 use crate::watch::discovery::{self, Resources, WatchedKind};
 use crate::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
-    ReplicationControllerSubset,
+    ReplicationControllerSubset, ServiceSubset,
 };
 use crate::watch::{Health, RuleHealth, Sink, Watches};
 
@@ -87,6 +88,9 @@ pub struct WatchHealth {
 
 /// The name of the watch of EvictionHolds.
 pub const HOLDS_WATCH: &str = "EvictionHolds";
+
+/// The name of the watch of ReplicaSets.
+pub const REPLICA_SETS_WATCH: &str = "ReplicaSets";
 
 impl WatchHealth {
     fn add(&mut self, health: Health, holds: bool, costs: bool) {
@@ -218,7 +222,12 @@ impl SharedWatches<'_> {
             }
             Some((view, cost))
         };
-        watch_all(self.watches, "ReplicaSets", project, self.both_caches())
+        watch_all(
+            self.watches,
+            REPLICA_SETS_WATCH,
+            project,
+            self.both_caches(),
+        )
     }
 
     fn watch_deployments(&self) -> Health {
@@ -256,9 +265,15 @@ where
     watches.start(what, api, watcher::Config::default(), project, sink)
 }
 
-/// Watches EvictionHolds, and the namespaces that Belay ignores.
+/// Watches the EvictionHolds that are not archived, and the namespaces that Belay ignores.
 fn watch_hold_kinds(watches: &Watches, index: &Index) -> [Health; 2] {
-    let holds = watch_all(watches, HOLDS_WATCH, hold, IndexSink(index.clone()));
+    let holds = watches.start(
+        HOLDS_WATCH,
+        Api::all(watches.client.clone()),
+        watcher::Config::default().labels(&format!("!{ARCHIVED_LABEL}")),
+        hold,
+        IndexSink(index.clone()),
+    );
 
     let namespaces = watches.start(
         "namespaces",
@@ -331,8 +346,22 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
         ),
     ];
 
-    // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
+    // Optional, because custom RBAC may not grant these kinds, and the Deployments that opt in work without them.
+    index.expect_budgets();
     let optional = [
+        watch_all(
+            watches,
+            "PodDisruptionBudgets for the default policy",
+            |budget| Some(project::selectors::budget(budget)),
+            index_sink(),
+        ),
+        watches.start(
+            "protected namespaces",
+            Api::all(watches.client.clone()),
+            watcher::Config::default().labels(PROTECT_SELECTOR),
+            |namespace: &Namespace| Some(ProtectedNamespace(namespace.name_any().into())),
+            index_sink(),
+        ),
         discovery::follow(
             watches,
             resources.clone(),
@@ -358,6 +387,12 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
         .into_iter()
         .chain(optional.map(Health::optional))
         .collect()
+}
+
+/// Watches the Services, which the admission of new pods depends on. Until they are listed, no pod gets a sleep.
+pub fn watch_services(watches: &Watches, index: &Index) -> Health {
+    let project = |service: &ServiceSubset| Some(project::selectors::service(service));
+    watch_all(watches, "Services", project, IndexSink(index.clone())).optional()
 }
 
 /// Returns the Eviction kind, pinned to the API version that Belay supports.

@@ -13,6 +13,7 @@ pub mod node_claim;
 mod problem;
 pub mod removers;
 pub mod rollout;
+pub mod selectors;
 mod shutdown;
 mod startup;
 mod template;
@@ -30,8 +31,8 @@ use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::node_removal::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::policy::{
-    DEFAULT_MAX_DETACHED_PODS, HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings,
-    stateful_set_annotation_error,
+    DEFAULT_MAX_DETACHED_PODS, DEFAULT_PRE_STOP_SECONDS, HANDOVER_ANNOTATION, Mode, OnFailure,
+    PolicyView, Settings, stateful_set_annotation_error,
 };
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{
@@ -293,6 +294,11 @@ pub fn node(node: &NodeSubset) -> NodeView {
             .iter()
             .map(|taint| taint.key.as_str().into())
             .collect(),
+        excluding_taints: taints
+            .iter()
+            .filter(|taint| matches!(&*taint.effect, "NoSchedule" | "NoExecute"))
+            .map(|taint| taint.key.as_str().into())
+            .collect(),
         preemption: message(conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::parse),
         unreachable,
         conditions: conditions
@@ -370,12 +376,13 @@ fn strategy(deployment: &DeploymentSubset) -> Strategy {
 
 /// Parses `maxSurge` or `maxUnavailable`. A missing or invalid value is treated as the default.
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {
+    value.and_then(int_or_percent).unwrap_or(DEFAULT_BOUND)
+}
+
+fn int_or_percent(value: &IntOrString) -> Option<IntOrPercent> {
     match value {
-        Some(IntOrString::Int(count)) => IntOrPercent::from_int(*count).unwrap_or(DEFAULT_BOUND),
-        Some(IntOrString::String(share)) => {
-            IntOrPercent::parse_percent(share).unwrap_or(DEFAULT_BOUND)
-        }
-        None => DEFAULT_BOUND,
+        IntOrString::Int(count) => IntOrPercent::from_int(*count),
+        IntOrString::String(share) => IntOrPercent::parse_percent(share),
     }
 }
 
@@ -431,7 +438,13 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         generation: meta.generation.unwrap_or_default(),
         labels: meta.labels.clone().unwrap_or_default(),
         query: query(&spec.selector),
-        handover: annotation(meta, HANDOVER_ANNOTATION).map(str::to_owned),
+        pod_labels: template
+            .metadata
+            .labels
+            .iter()
+            .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
+            .collect(),
+        handover: template::handover(meta, &template.metadata).map(str::to_owned),
         misplaced_opt_in: template::misplaced_opt_in(meta, &template.metadata),
         template: template::view(&template.metadata, &template.spec),
         records: handover::parse(annotation(meta, handover::RECORDS_ANNOTATION)),
@@ -488,6 +501,11 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
                 api::OnFailure::Release => OnFailure::Release,
                 api::OnFailure::RollBack => OnFailure::RollBack,
             },
+            pre_stop_seconds: spec
+                .pre_stop_seconds
+                .map_or(DEFAULT_PRE_STOP_SECONDS, |seconds| {
+                    u32::try_from(seconds).unwrap_or(0)
+                }),
             field_manager: spec.field_manager.clone(),
             ignore_evictors: spec.ignore_evictors.clone(),
             ..Settings::default()

@@ -9,12 +9,11 @@ use arc_swap::ArcSwap;
 use belay_decide::handover::HandoverRules;
 use belay_decide::hold::Rules;
 use belay_decide::node_removal::Signals;
-use belay_decide::policy::DefaultPolicy;
 use belay_plan_types::NamespaceExclusions;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
-use belay_api::config::Config;
+use belay_api::config::{Config, DefaultPolicy};
 
 /// How often the file is read. The kubelet can take a minute or more to update a mounted ConfigMap, so polling faster
 /// gains little. Comparing contents also detects changes that file notifications miss.

@@ -30,7 +30,11 @@ use belay_cluster::cache::index::{PodEvictions, PodKey};
 use belay_cluster::clock::Clock;
 use belay_cluster::live::busy_rule::BusyRuleCheck;
 use belay_cluster::live::pods::LiveReader;
+use belay_cluster::live::removal::await_signal;
 use belay_cluster::watch::{Health, RuleHealth, settled};
+
+/// When to check again whether the cache shows a node's removal signal.
+const CACHE_RETRY: Duration = Duration::from_secs(1);
 
 /// The controller that responds to EvictionRequests.
 pub struct Controller {
@@ -156,11 +160,16 @@ impl Controller {
 
             let mut plan = respond(&input);
             if plan.needs_answer {
-                let answer = self.answer_eviction(eviction, now).await;
-                plan = respond(&Input {
-                    decision: Some(&answer),
-                    ..input
-                });
+                plan = match self.answer_eviction(eviction, now).await {
+                    Some(answer) => respond(&Input {
+                        decision: Some(&answer),
+                        ..input
+                    }),
+                    None => Plan {
+                        wake_at: now.checked_add(CACHE_RETRY).ok(),
+                        ..Plan::default()
+                    },
+                };
             }
             plans.push(plan);
         }
@@ -217,9 +226,13 @@ impl Controller {
     }
 
     /// Evaluates an eviction of the pod with the busy rule first, and then with handover policies. Unlike the webhook,
-    /// it does not check for a pinned pod or a stale cache. It also remembers nothing, because the hold arrives through
-    /// the watch.
-    async fn answer_eviction(&self, eviction: &EvictionView, now: Timestamp) -> EvictionAnswer {
+    /// it does not check for a pinned pod or a stale pod. It also remembers nothing, because the hold arrives through
+    /// the watch. Returns `None` while the cache lacks the removal signal of the pod's node.
+    async fn answer_eviction(
+        &self,
+        eviction: &EvictionView,
+        now: Timestamp,
+    ) -> Option<EvictionAnswer> {
         let settings = self.shared.settings.load_full();
         let moment = Moment {
             wall: now,
@@ -235,6 +248,14 @@ impl Controller {
         };
         let index = &self.shared.index;
         let rules = &settings.rules;
+
+        if let Some(unseen) = await_signal(index, &settings, &request, &self.live).await {
+            let problem = unseen.problem?;
+            tracing::warn!(
+                namespace = %request.namespace, pod = %request.name, %problem,
+                "failed to read the pod's node; deciding its eviction from the cache"
+            );
+        }
 
         let check = BusyRuleCheck {
             index,
@@ -260,7 +281,7 @@ impl Controller {
         };
         let EvictionOutcome { answer, record, .. } =
             eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
-        EvictionAnswer { answer, record }
+        Some(EvictionAnswer { answer, record })
     }
 
     /// Logs and counts the first report for an Eviction, its completion (even if the pod was never held), and the

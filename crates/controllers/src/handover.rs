@@ -424,7 +424,10 @@ impl Controller {
         let needs_scope = |action: &Action| {
             !matches!(
                 action,
-                Action::UpdateHold { .. } | Action::DeleteHold { .. } | Action::Event(_)
+                Action::UpdateHold { .. }
+                    | Action::DeleteHold { .. }
+                    | Action::ArchiveHold { .. }
+                    | Action::Event(_)
             )
         };
         let Some(end) = sequence.iter().position(needs_scope) else {

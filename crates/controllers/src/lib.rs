@@ -9,6 +9,7 @@ pub mod costs;
 pub mod eviction_requests;
 pub mod execute;
 pub mod handover;
+pub mod history;
 pub mod plan;
 pub mod policies;
 pub mod probe;

@@ -5,8 +5,8 @@
 //! # Events
 //!
 //! - `HandoverAnnotationIgnored` (Warning, Protect, workload or StatefulSet): The annotation `belay.dev/handover` has
-//!   no effect, because its value is invalid, its key is misspelled, or it is set as a label, on the pod template or on
-//!   a StatefulSet. Protect a StatefulSet with a PodDisruptionBudget.
+//!   no effect, because its value is invalid, its key is misspelled, or it is set as a label or on a StatefulSet. On
+//!   a pod template, only `Off` has an effect. Protect a StatefulSet with a PodDisruptionBudget.
 //! - `NotProtected` (Warning, Protect, workload): A workload without a HandoverPolicy has opted in, but the API server
 //!   rejects a dry run of its handover, or its standby replicas are not ready. The note starts with the reason that a
 //!   policy would report.

@@ -58,6 +58,9 @@ pub const ACCEPT_FINDINGS: &str = "belay.dev/accept-findings";
 /// Opts a workload in to handovers, or a workload or pod out of them.
 pub const HANDOVER: &str = "belay.dev/handover";
 
+/// The seconds of the `preStop` sleep that Belay added to a pod, and to its grace period.
+pub const PRE_STOP_SECONDS: &str = "belay.dev/pre-stop-seconds";
+
 /// Pod template annotation with which a handover restarts a Deployment.
 pub const RESTART: &str = "belay.dev/restart";
 

@@ -52,9 +52,21 @@ pub const REPLACEMENT: &str = "belay.dev/replacement";
 /// The label selector for ignored namespaces. The chart's webhook configurations use the same label.
 pub const IGNORE_SELECTOR: &str = "belay.dev/ignore=true";
 
+/// The label selector for namespaces that opt in to the default policy.
+pub const PROTECT_SELECTOR: &str = "belay.dev/protect=true";
+
 /// Returns whether these namespace labels include the ignore label.
 pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
-    IGNORE_SELECTOR
+    has_label(labels, IGNORE_SELECTOR)
+}
+
+/// Returns whether these namespace labels opt in to the default policy.
+pub fn is_protected(labels: &BTreeMap<String, String>) -> bool {
+    has_label(labels, PROTECT_SELECTOR)
+}
+
+fn has_label(labels: &BTreeMap<String, String>, selector: &str) -> bool {
+    selector
         .split_once('=')
         .is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
 }

@@ -64,3 +64,10 @@ fn sleep_arguments<'a>(
         .find(|word| !is_wrapper_or_flag(word));
     (program == Some("sleep")).then_some(words)
 }
+
+/// Returns a pod's grace period without the sleep that Belay added to it. `added` is the value of the annotation
+/// [`crate::annotations::PRE_STOP_SECONDS`]. A notice period reserves only this time, so that the sleep shortens no hold.
+pub fn own_grace_period(seconds: Option<i64>, added: Option<&str>) -> Option<i64> {
+    let added: u32 = added.and_then(|text| text.parse().ok()).unwrap_or(0);
+    Some(seconds?.saturating_sub(added.into()).max(0))
+}

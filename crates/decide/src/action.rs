@@ -33,6 +33,11 @@ pub enum Action {
     },
     /// Delete an EvictionHold whose history TTL has expired, or whose eviction is no longer wanted.
     DeleteHold { hold: ObjectRef },
+    /// Label a completed EvictionHold, so that it leaves the caches ([`crate::history`]).
+    ArchiveHold {
+        hold: ObjectRef,
+        completed_at: Timestamp,
+    },
     /// Update the restart slot in a Deployment's pod template and the Deployment's handover records in one write.
     PatchTemplate {
         deployment: ObjectRef,

@@ -7,9 +7,9 @@
 //!
 //! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot start a replacement.
 //!   The message reports the cause and the fix.
-//! - `NotSeenYet`: The webhook's cache may be out of date: the pod or its policy is new, or the API server did not
-//!   confirm in time that the pod is not ready. Each replica holds the pod for at most 30 seconds, without an
-//!   EvictionHold.
+//! - `NotSeenYet`: The webhook's cache may be out of date: the pod, its policy or its node's cordon is new, or the API
+//!   server did not confirm in time that the pod is not ready. Each replica holds the pod for at most 30 seconds,
+//!   without an EvictionHold.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -89,6 +89,12 @@ pub enum Allowed {
     IgnoredEvictor,
     /// The workload's current state does not support a handover.
     Unsupported(Unsupported),
+    /// The default policy holds evictions only on a node with a removal signal, such as a cordon.
+    NoRemovalSignal,
+    /// Under the default policy, a PodDisruptionBudget already protects the workload's last pod, and sets the pace.
+    LeftToBudget,
+    /// Under the default policy, the workload has an available pod on a node without a removal signal.
+    OtherPodAvailable,
     /// The Deployment `belay-controller` is scaled to zero, so no handover can start. Scale the controller up.
     ///
     /// Belay returns a warning.
@@ -140,6 +146,9 @@ impl Allowed {
             Self::NotProtected | Self::InvalidOptIn(_) => "NotProtected",
             Self::IgnoredEvictor => "IgnoredEvictor",
             Self::Unsupported(unsupported) => unsupported.reason(),
+            Self::NoRemovalSignal => "NoRemovalSignal",
+            Self::LeftToBudget => "LeftToBudget",
+            Self::OtherPodAvailable => "OtherPodAvailable",
             Self::NoController => "NoController",
             Self::Released | Self::ReleasedUnreplaced(_) => "Released",
             Self::DeadlinePassed => "DeadlinePassed",

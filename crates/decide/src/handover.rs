@@ -8,6 +8,7 @@ pub mod awaited;
 mod backoff;
 mod churn;
 mod deadlines;
+pub mod default_policy;
 pub mod detach;
 pub mod do_not_disrupt;
 mod held;
@@ -27,9 +28,11 @@ mod revisions;
 pub mod scale;
 pub mod situation;
 pub mod standalone;
+pub(crate) mod startup;
 pub mod step;
 #[cfg(test)]
 mod tests;
+mod unneeded;
 pub mod wait;
 
 pub use self::plan::{HandoverRules, Plan};

@@ -23,7 +23,7 @@ use crate::answer::{Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState, Moment};
 use crate::evictors::{self, Evictor};
 use crate::handover::awaited::Awaited;
-use crate::handover::{Situation, Workload, method, scale, situation, step, wait};
+use crate::handover::{Situation, Workload, default_policy, method, scale, situation, step, wait};
 use crate::node_removal;
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
@@ -129,6 +129,8 @@ pub struct Facts<'a> {
     /// Whether the controller's Deployment is scaled to zero. A Lease without a holder would not prove that the
     /// controller is stopped, because a new leader may be starting.
     pub controller_is_stopped: bool,
+    /// The caller predicts a drain, so the pod's node is treated as if it had a removal signal.
+    pub assumes_drain: bool,
 }
 
 /// The response to an eviction request, and the state to store.
@@ -259,14 +261,24 @@ fn decide_for_pod(
 
     // A stopped controller, and most unsupported states, prevent a new hold but do not end one that has started.
     let unsupported = workload.supported(&protection.settings).err();
-    match unsupported {
-        Some(why) if why.ends_holds() || !drain.has_begun() => {
-            return Decision::allow(Allowed::Unsupported(why));
+    if let Some(why) = unsupported
+        && (why.ends_holds() || !drain.has_begun())
+    {
+        return Decision::allow(Allowed::Unsupported(why));
+    }
+    if !drain.has_begun() {
+        // `kubectl drain --dry-run=server` does not cordon the node.
+        let exemption = if request.dry_run || facts.assumes_drain {
+            default_policy::exemption_in_drain(workload, &protection.settings, victim, now.wall)
+        } else {
+            default_policy::exemption(workload, &protection.settings, victim, now.wall)
+        };
+        if let Some(reason) = exemption {
+            return Decision::allow(reason);
         }
-        None if facts.controller_is_stopped && !drain.has_begun() => {
+        if facts.controller_is_stopped {
             return Decision::allow(Allowed::NoController);
         }
-        _ => {}
     }
 
     let eviction = ProtectedEviction {
@@ -515,7 +527,7 @@ impl ProtectedEviction<'_> {
 
         let mut denial = Held::awaiting(self.workload, self.victim, &self.awaited(), deadline, now)
             .with_blocker(self.victim, unsupported, refusal, now);
-        denial.template = Some(deployment.template);
+        denial.template = Some(deployment.template.of_pods([self.victim]));
         self.append_notes(&mut denial.message);
         denial
     }

@@ -2,7 +2,8 @@
 //!
 //! Some eviction clients, such as the descheduler or a manual eviction, do not cordon the node, so the scheduler could
 //! place the replacement there. During a handover, the workload's new pods therefore get a *preferred* node affinity
-//! against that node.
+//! against that node. A node whose cordon or taint already excludes the pod is omitted, because an admission policy can
+//! reject the affinity.
 //!
 //! A pod keeps its affinity for its lifetime, so a required rule is not an option. A pod anti-affinity against the old
 //! revision would keep a rollback to that revision off the replacement's node. Karpenter also does not provision nodes
@@ -112,13 +113,18 @@ pub struct HandoverState<'a> {
 }
 
 /// Returns the sorted nodes that a new pod should avoid: the nodes of held pods and, up to the limit, other nodes that
-/// are being removed. The list is empty if all holds are completed, and omits names that are too long for a label.
-pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
+/// are being removed. The list omits the nodes that `excludes_pod`, and names that are too long for a label. It is empty
+/// if no held pod's node remains.
+pub fn nodes_to_avoid(
+    workload: &HandoverState<'_>,
+    excludes_pod: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let mut nodes: Vec<String> = workload
         .holds
         .iter()
         .filter(|hold| hold.status.phase != Phase::Completed && !hold.spec.victim_node.is_empty())
         .map(|hold| hold.spec.victim_node.clone())
+        .filter(|node| !excludes_pod(node))
         .collect();
     if nodes.is_empty() {
         return nodes;
@@ -126,7 +132,11 @@ pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
     nodes.sort_unstable();
     nodes.dedup();
 
-    for node in workload.leaving_nodes {
+    for node in workload
+        .leaving_nodes
+        .iter()
+        .filter(|node| !excludes_pod(node))
+    {
         if nodes.len() >= MAX_NODES {
             break;
         }

@@ -202,6 +202,11 @@ impl NodeRemoval {
         let limit = earliest.saturating_sub(DEFAULT_GRACE_PERIOD);
         Some(limit.unwrap_or(earliest))
     }
+
+    /// Returns whether the node is being drained, and can be uncordoned afterward.
+    pub fn can_return(&self) -> bool {
+        !self.soft && !self.is_by_autoscaler() && self.until().is_none()
+    }
 }
 
 /// Returns the earlier of two deadlines. `None` means that there is no deadline.

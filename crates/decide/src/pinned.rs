@@ -126,9 +126,14 @@ pub fn candidate(
     let by_policy = hold::decide(&real_request, rules, facts, None, now);
     let would_stop = match by_policy.answer {
         Answer::Allow(Allowed::Unsupported(why)) => why != Unsupported::ZeroReplicas,
-        Answer::Allow(Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::NoController) => {
-            true
-        }
+        Answer::Allow(
+            Allowed::NotProtected
+            | Allowed::InvalidOptIn(_)
+            | Allowed::NoController
+            | Allowed::NoRemovalSignal
+            | Allowed::LeftToBudget
+            | Allowed::OtherPodAvailable,
+        ) => true,
         Answer::Allow(_) => false,
         Answer::Hold(_) => {
             by_policy.record.is_some() && strategy(facts) == Some(Strategy::Recreate)

@@ -1,23 +1,26 @@
 //! Determines which workloads are protected, and with which settings.
 //!
 //! There are three sources, from most to least specific: the Deployment's `belay.dev/handover` annotation, the
-//! HandoverPolicy that selects it, and the default policy for configured namespaces. The annotation determines whether
+//! HandoverPolicy that selects it, and the default policy. The annotation determines whether
 //! the workload is protected and in which mode. All other settings come from the HandoverPolicy or the default policy.
 
 mod auto;
+mod budget;
 mod settings;
 mod support;
 mod unsupported;
 
 pub use self::auto::default_mode;
+pub use self::budget::{Budget, BudgetEffect, BudgetLimit};
 pub use self::settings::{
-    AutoReason, DEFAULT_MAX_DETACHED_PODS, DEFAULT_READINESS_DEADLINE_SECONDS,
-    DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings, Trigger,
+    AutoReason, Consent, DEFAULT_MAX_DETACHED_PODS, DEFAULT_PRE_STOP_SECONDS,
+    DEFAULT_READINESS_DEADLINE_SECONDS, DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings,
+    Trigger,
 };
-pub use self::support::{check_second_copy, supported};
+pub use self::support::{check_extra_pod, check_second_copy, check_unassisted_detach, supported};
 pub use self::unsupported::Unsupported;
 pub use crate::view::hold::Mode;
-use crate::view::{AutoscalerView, DeploymentView, WorkloadKind};
+use crate::view::{AutoscalerView, DeploymentView};
 
 /// Workload annotation. `Auto` or a method opts in, with or without a policy. `Off` opts out.
 pub const HANDOVER_ANNOTATION: &str = belay_core::annotations::HANDOVER;
@@ -59,26 +62,6 @@ impl OptIn {
     }
 }
 
-/// The cluster's default policy (`evictionHold.defaultPolicy`).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DefaultPolicy {
-    /// If false, only Deployments with the annotation or a HandoverPolicy are protected.
-    pub enabled: bool,
-    /// The namespaces that the policy applies to. `*` matches all namespaces.
-    pub namespaces: Vec<String>,
-    pub settings: Settings,
-}
-
-impl DefaultPolicy {
-    /// Returns whether the policy protects a workload that has not opted in.
-    fn covers(&self, workload: &DeploymentView) -> bool {
-        let matches_namespace = |name: &String| name == "*" || *name == workload.namespace;
-        self.enabled
-            && workload.kind == WorkloadKind::Deployment
-            && self.namespaces.iter().any(matches_namespace)
-    }
-}
-
 /// The source of a Deployment's protection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -107,10 +90,12 @@ pub fn effective_policy<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyVie
 }
 
 /// Returns a Deployment's protection, if any. `policies` are the policies that select the Deployment.
+/// `default` has the settings of the default policy, and `is_covered` is whether that policy selects the Deployment.
 pub fn protection(
     deployment: &DeploymentView,
     policies: &[&PolicyView],
-    default: &DefaultPolicy,
+    default: &Settings,
+    is_covered: bool,
     autoscaler: Option<&AutoscalerView>,
 ) -> Option<Protection> {
     let opt_in = deployment.handover.as_deref().and_then(OptIn::parse);
@@ -122,18 +107,30 @@ pub fn protection(
     let (source, base) = if let Some(policy) = policy {
         (Source::Policy(policy.name.clone()), &policy.settings)
     } else if opt_in.is_some() {
-        (Source::Annotation, &default.settings)
-    } else if default.covers(deployment) {
-        (Source::Default, &default.settings)
+        (Source::Annotation, default)
+    } else if is_covered && deployment.handover.is_none() {
+        // An invalid value, such as `false`, can be a mistyped opt-out.
+        (Source::Default, default)
     } else {
         return None;
     };
 
+    let consent = match policy {
+        _ if opt_in.is_some() => Consent::Owner,
+        Some(policy) if policy.by_name => Consent::Owner,
+        Some(_) => Consent::Group,
+        None => Consent::Default,
+    };
     let mut settings = Settings {
-        disabled: default.settings.disabled.clone(),
-        is_blanket: opt_in.is_none() && !policy.is_some_and(|policy| policy.by_name),
+        disabled: default.disabled.clone(),
+        consent,
         ..base.clone()
     };
+    if consent == Consent::Default {
+        // One replaced pod keeps the workload available, and exceeds no `maxSurge` that allows a handover.
+        settings.max_detached_pods = 1;
+        settings.surge_replicas = 1;
+    }
     if let Some(OptIn::Fixed(mode)) = opt_in {
         settings.mode = mode;
         settings.is_auto = false;
@@ -161,7 +158,7 @@ pub(crate) fn is_opted_in(annotation: Option<&str>) -> bool {
 }
 
 /// Returns whether the value of the handover annotation allows detaching a pod.
-pub(crate) fn allows_detach(annotation: Option<&str>) -> bool {
+fn allows_detach(annotation: Option<&str>) -> bool {
     matches!(
         annotation.and_then(OptIn::parse),
         Some(OptIn::Auto | OptIn::Fixed(Mode::Detach))
@@ -176,11 +173,6 @@ pub fn is_misspelled_opt_in(key: &str, value: &str) -> bool {
     key != HANDOVER_ANNOTATION
         && OptIn::parse(value).is_some()
         && strsim::damerau_levenshtein(&key.to_ascii_lowercase(), HANDOVER_ANNOTATION) <= MAX_EDITS
-}
-
-/// Returns the properties of the pod template that make a handover lose requests, each with its fix.
-pub fn template_warnings(deployment: &DeploymentView) -> Vec<String> {
-    deployment.template.warnings(&deployment.title())
 }
 
 /// Returns an error message if the workload's handover annotation has an invalid value, a misspelled key or the wrong

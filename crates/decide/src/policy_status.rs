@@ -42,10 +42,11 @@ use jiff::SignedDuration;
 pub use self::outage::{Outage, Reachability};
 use crate::handover::Workload;
 use crate::policy::{
-    self, AutoReason, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported,
+    self, AutoReason, BudgetEffect, Mode, PolicyView, Protection, Settings, Source, Trigger,
+    Unsupported,
 };
 use crate::view::hold::{HoldView, Outcome};
-use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy};
+use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy, TemplateView};
 
 /// Maximum number of Deployments that a message lists. The rest are counted.
 const MAX_LISTED: usize = 5;
@@ -95,6 +96,9 @@ pub struct Target<'a> {
     pub autoscaler: Option<&'a AutoscalerView>,
     /// A PersistentVolumeClaim of the Deployment's pods that only one node can mount.
     pub exclusive_claim: Option<&'a str>,
+    pub budget: BudgetEffect,
+    /// The properties of the Deployment's pods.
+    pub template: TemplateView,
     /// Why a ResourceQuota would reject another pod like the [`quota_sample`].
     pub quota_rejection: Option<&'a str>,
     /// The name of a busy rule that selects one of the Deployment's pods.
@@ -212,7 +216,8 @@ impl Target<'_> {
             settings,
             self.autoscaler,
             self.exclusive_claim,
-        )
+        )?;
+        self.budget.check(settings)
     }
 
     /// Returns the Deployment's effective settings, or the policy's settings if it is not protected.
@@ -414,7 +419,7 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     // Template warnings are last, so that they do not displace a blocked handover.
     let warnings = targets
         .iter()
-        .flat_map(|target| policy::template_warnings(target.deployment));
+        .flat_map(|target| target.template.warnings(&target.deployment.title()));
     let caveats = targets
         .iter()
         .flat_map(Target::caveats)

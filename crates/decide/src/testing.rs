@@ -13,7 +13,7 @@ use crate::handover::plan::{Input, Outlook, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
-use crate::policy::{Mode, Protection, Settings, Source};
+use crate::policy::{BudgetEffect, Mode, Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
@@ -44,6 +44,7 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
         failure: None,
         tolerates_disruption: false,
         query: format!("app={name}"),
+        pod_labels: Box::default(),
         handover: None,
         misplaced_opt_in: None,
         template: crate::view::TemplateView::default(),
@@ -160,6 +161,8 @@ pub(crate) fn workload<'a>(
         autoscaler: None,
         exclusive_claim: None,
         unreachable_nodes: BTreeSet::new(),
+        budget: BudgetEffect::None,
+        last_failure_at: None,
     }
 }
 
@@ -327,6 +330,11 @@ impl Scene {
                 .iter()
                 .map(|(node, removal)| (*node, removal))
                 .collect(),
+            last_failure_at: self
+                .holds
+                .iter()
+                .filter_map(|hold| hold.status.failed_at())
+                .max(),
             ..workload(&self.deployment, &self.sets, &self.pods, &self.leaving)
         }
     }
@@ -544,6 +552,7 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
             format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason)
         }
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
+        Action::ArchiveHold { hold, .. } => format!("{}: archive", hold.name),
         Action::PatchTemplate { slot, records, .. } => {
             let describe_record = |restart: &HandoverRecord| {
                 format!(

@@ -217,7 +217,9 @@ pub struct DeploymentView {
     pub labels: BTreeMap<String, String>,
     /// `spec.selector`, formatted as a label selector query.
     pub query: String,
-    /// The unparsed value of the `belay.dev/handover` annotation.
+    /// The labels of the pod template, which a PodDisruptionBudget matches. A map would need ten times the memory.
+    pub pod_labels: Box<[(Box<str>, Box<str>)]>,
+    /// The unparsed value of the `belay.dev/handover` annotation, or `Off` if the pod template has that value.
     pub handover: Option<String>,
     /// Describes an opt-in that is in the wrong place or has a misspelled key, such as `the label belay.dev/handover`.
     pub misplaced_opt_in: Option<String>,
@@ -348,6 +350,14 @@ pub enum Strategy {
 }
 
 impl Strategy {
+    /// Returns how many pods a rollout can add to `replicas`.
+    pub fn max_surge_pods(self, replicas: u32) -> u32 {
+        match self {
+            Self::RollingUpdate { max_surge, .. } => max_surge.round_up(replicas),
+            Self::Recreate => 0,
+        }
+    }
+
     /// Returns how many of `replicas` pods can be unavailable during a rollout, or `None` for Recreate.
     ///
     /// `maxSurge` rounds up and `maxUnavailable` rounds down. If both are zero, one pod can be unavailable so that the

@@ -442,6 +442,7 @@ pub struct BusyHold {
 
 /// The webhook's decision to hold a pod until its replacement is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct HandoverFacts {
     /// How the replacement is created.
     pub mode: Mode,
@@ -455,4 +456,6 @@ pub struct HandoverFacts {
     pub limit_seconds: u32,
     /// The strategy is `Recreate`, so the pod terminates before its replacement starts.
     pub stops_first: bool,
+    /// The default policy applies, so the hold also depends on the workload's other pods and on its budgets.
+    pub is_default_policy: bool,
 }

@@ -223,7 +223,7 @@ impl Guarantees<'_> {
                 .wait_for_replacement(pod)
                 .is_some_and(|wait| wait <= hold.remaining_seconds.into());
         }
-        let Some(handover) = inventory.pod(pod).handover else {
+        let Some(handover) = inventory.possible_handover(pod) else {
             return false;
         };
 

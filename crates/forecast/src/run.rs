@@ -17,6 +17,7 @@ mod applications;
 mod blocked;
 mod control_plane;
 mod data_loss;
+mod default_policy;
 mod disks;
 mod downtime;
 mod drain;

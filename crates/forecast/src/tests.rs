@@ -38,6 +38,7 @@ const PARALLEL: WorkloadKind = WorkloadKind::StatefulSet { is_ordered: false };
 const ORDERED: WorkloadKind = WorkloadKind::StatefulSet { is_ordered: true };
 
 const SCALE: HandoverFacts = HandoverFacts {
+    is_default_policy: false,
     mode: Mode::Scale,
     surge_replicas: 1,
     limit_seconds: 600,

@@ -10,8 +10,8 @@ use belay_decide::eviction::{self, BusyRuleResult, EvictionOutcome};
 use belay_decide::hold;
 use jiff::Timestamp;
 
-/// Returns the outcome of an eviction request at `now`, without the webhook's checks for a pinned pod and for a stale
-/// cache. `evictor` is the client's user name, or empty if it is unknown. Without `busy`, no busy rule is evaluated.
+/// Returns the outcome of a drain's eviction request at `now`, without the webhook's checks for a pinned pod and for a
+/// stale cache. `evictor` is the client's user name, or empty if it is unknown. Without `busy`, no busy rule is evaluated.
 /// Without `index`, no policy is evaluated.
 pub(crate) fn predict(
     namespace: &str,
@@ -44,7 +44,11 @@ pub(crate) fn predict(
     };
     let by_policy = |index: &Index| {
         index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
-            hold::decide(&request, &settings.rules, facts, None, moment)
+            let in_drain = hold::Facts {
+                assumes_drain: true,
+                ..facts.clone()
+            };
+            hold::decide(&request, &settings.rules, &in_drain, None, moment)
         })
     };
 

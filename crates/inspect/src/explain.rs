@@ -15,6 +15,7 @@ mod recreation;
 mod tests;
 mod unread;
 pub mod workload;
+pub mod workloads;
 
 use std::path::Path;
 
@@ -30,6 +31,7 @@ use jiff::Timestamp;
 use kube::Client;
 
 use self::dump::Dump;
+use self::observed::{ObservedWorkloads, Selection};
 use crate::forecast::installation::Installation;
 use crate::input::{self, Input};
 
@@ -41,6 +43,8 @@ enum Source {
         client: Client,
         config: Box<Config>,
         belay_namespace: String,
+        /// The configuration is from a file, so Belay may not be installed yet.
+        is_preview: bool,
     },
     Dump(Box<Dump>),
 }
@@ -57,6 +61,7 @@ impl Explainer {
             client,
             config,
             belay_namespace,
+            is_preview: file.is_some(),
         }))
     }
 
@@ -80,6 +85,7 @@ impl Explainer {
                 client,
                 config,
                 belay_namespace,
+                ..
             } => Box::pin(fetch::pod(client, config, belay_namespace, namespace, name)).await?,
             Source::Dump(dump) => dump.pod(namespace, name)?,
         };
@@ -125,6 +131,7 @@ impl Explainer {
                 client,
                 config,
                 belay_namespace,
+                ..
             } => fetch::cluster(client, config, belay_namespace, now).await?,
             Source::Dump(dump) => dump.ranking()?,
         };
@@ -140,14 +147,11 @@ impl Explainer {
         name: &str,
     ) -> anyhow::Result<workload::Report> {
         let qualified = kind.qualified(name);
-        let observed = match &self.0 {
-            Source::Live {
-                client,
-                config,
-                belay_namespace,
-            } => fetch::workload(client, config, belay_namespace, namespace, &qualified).await,
-            Source::Dump(dump) => dump.workload(namespace, &qualified)?,
+        let selection = Selection {
+            namespace: Some(namespace),
+            name: Some(&qualified),
         };
+        let observed = self.observe(selection).await?;
 
         let report = workload::explain(&observed, namespace, &qualified, self.now());
         report.with_context(|| match &observed.hidden_by {
@@ -157,6 +161,42 @@ impl Explainer {
             ),
             None => format!("{} {namespace}/{name} {}", kind.as_str(), self.absence()),
         })
+    }
+
+    /// Lists the workloads of a namespace, or of all. Fails if they cannot be read.
+    pub async fn workloads(&self, namespace: Option<&str>) -> anyhow::Result<workloads::Report> {
+        let selection = Selection {
+            namespace,
+            name: None,
+        };
+        let observed = self.observe(selection).await?;
+
+        let is_preview = matches!(
+            self.0,
+            Source::Live {
+                is_preview: true,
+                ..
+            }
+        );
+        let report = workloads::explain(&observed, selection, is_preview, self.now());
+        match &observed.hidden_by {
+            Some(problem) if report.is_empty() => {
+                anyhow::bail!("cannot read the workloads: {problem}")
+            }
+            _ => Ok(report),
+        }
+    }
+
+    async fn observe(&self, selection: Selection<'_>) -> anyhow::Result<ObservedWorkloads> {
+        match &self.0 {
+            Source::Live {
+                client,
+                config,
+                belay_namespace,
+                ..
+            } => Ok(Box::pin(fetch::workloads(client, config, belay_namespace, selection)).await),
+            Source::Dump(dump) => dump.workloads(selection),
+        }
     }
 
     fn is_dump(&self) -> bool {

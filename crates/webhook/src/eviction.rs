@@ -75,6 +75,9 @@ async fn answer_after(
     }
     let settings = &handlers.settings.load_full();
 
+    let signal_check =
+        stale_cache::hold_for_unseen_signal(handlers, settings, request, live().as_ref()).await;
+    let (signal_hold, signal_warning) = hold_or_warning(signal_check);
     let is_policy_unseen =
         unseen_policy::is_cache_behind(handlers, settings, request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, settings, request, live().as_ref()).await;
@@ -103,7 +106,7 @@ async fn answer_after(
     let (stale_hold, read_warning) = hold_or_warning(stale_check);
     let unseen_hold_warning = stale_cache::unseen_hold_warning(handlers, &outcome.answer);
 
-    let mut response = match outcome.answer_to(request, stale_hold) {
+    let mut response = match outcome.answer_to(request, stale_hold.or(signal_hold)) {
         Some(answer) => reply(handlers, entry, request, answer),
         None => AdmissionResponse::default(),
     };
@@ -111,6 +114,7 @@ async fn answer_after(
         if let Some(warning) = unseen_hold_warning {
             response.warnings = vec![warning];
         }
+        response.warnings.extend(signal_warning);
         response.warnings.extend(read_warning);
         response.warnings.extend(pinned_warning);
     }

@@ -283,7 +283,7 @@ impl Route {
             && let Some(review) = Review::parse_with_object(body)
             && let Some(request) = &review.request
         {
-            let answer = pods::answer(&self.handlers, request);
+            let answer = pods::answer(&self.handlers, request, body);
             record_latency();
             return reply(&answer, review.api_version.as_deref(), &request.uid);
         }

@@ -101,7 +101,7 @@ impl PinnedCheck<'_> {
         // kubectl evicts right after it cordons, so the cache may not show the node's removal yet.
         let removal = match removal {
             Some(cached) => cached,
-            None => match self.live().read_removal(&pod).await {
+            None => match self.live().read_removal(&pod, &self.settings.signals).await {
                 Ok(Some(removal)) => removal,
                 Ok(None) => return Ok(None),
                 Err(problem) => return Err(report_failure(&pod, &problem)),

@@ -1,6 +1,6 @@
-//! `POST /mutate/pods`: keeps a replacement pod off the held pod's node during a handover, and makes its topology
-//! spread ignore the held pod. It also registers Belay as an eviction responder of protected pods, if the API server
-//! supports responders.
+//! `POST /mutate/pods`: adds a `preStop` sleep to the pods of protected workloads. During a handover, it also keeps a
+//! replacement pod off the held pod's node, and makes its topology spread ignore the held pod. It registers Belay as an
+//! eviction responder of protected pods, if the API server supports responders.
 //!
 //! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
 //! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
@@ -8,17 +8,19 @@
 
 use std::borrow::Cow;
 
+use belay_decide::new_pod::NewPod;
 use belay_decide::node_affinity::{self, AffinityPatch, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
-use belay_decide::{lifecycle, topology_spread};
+use belay_decide::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
-use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, append};
+use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
 use super::skim::{Json, Skim, skim_fields};
 use belay_cluster::cache::index::derive_workload_name;
+use belay_cluster::populate::REPLICA_SETS_WATCH;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
 use belay_cluster::settings::Settings;
 
@@ -103,47 +105,32 @@ skim_fields! {
     }
 }
 
-/// Handles the review of a pod creation.
-pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionResponse {
+/// Handles the review of a pod creation. `body` is the complete review.
+pub fn answer(
+    handlers: &Handlers,
+    request: &Request<'_, Pod<'_>>,
+    body: &[u8],
+) -> AdmissionResponse {
     let settings = handlers.settings.load();
     if !settings.hold_enabled || !handlers.is_synced() {
         return AdmissionResponse::default();
     }
-    let Some(pod) = &request.object else {
-        return AdmissionResponse::default();
-    };
 
-    let responder = responder_operation(handlers, &settings, request, pod);
-    if responder.is_some() && !request.is_dry_run() {
-        handlers.metrics.responder_added();
-    }
-
-    let nodes = nodes_to_avoid(handlers, request, pod);
-    let is_handover_in_progress = nodes.is_some();
-    let mut additions = Vec::new();
-    if is_handover_in_progress && settings.default_policy.settings.can_mark_pods() {
-        additions = spread_without_held_pods(pod).unwrap_or_default();
-    }
-    additions.extend(responder);
-
-    let nodes = nodes.unwrap_or_default();
-    let own_affinity = if nodes.is_empty() {
-        None
-    } else {
-        own_affinity(pod)
-    };
-    let affinity = own_affinity
-        .as_ref()
-        .and_then(|own| node_affinity::patch(&nodes, own));
-    if affinity.is_some() {
-        handlers.metrics.affinity_added();
-    }
-
-    if affinity.is_none() && additions.is_empty() {
-        return AdmissionResponse::default();
-    }
+    let patch = request.object.as_ref().and_then(|pod| {
+        let workload = pod.workload()?;
+        let creation = Creation {
+            handlers,
+            settings: &settings,
+            namespace: request.namespace.as_deref()?,
+            workload: &workload,
+            pod,
+            spec: pod.spec.as_ref()?,
+            is_dry_run: request.is_dry_run(),
+        };
+        creation.patch(body)
+    });
     AdmissionResponse {
-        patch: Some(encode_with_affinity(affinity, additions)),
+        patch,
         ..AdmissionResponse::default()
     }
 }
@@ -164,67 +151,118 @@ impl Pod<'_> {
     }
 }
 
-/// Returns the held pods' nodes and other nodes that are being removed. Returns `None` if no handover is in progress
-/// for the pod's workload, or if the pod bypasses the scheduler.
-fn nodes_to_avoid(
-    handlers: &Handlers,
-    request: &Request<'_, Pod<'_>>,
-    pod: &Pod<'_>,
-) -> Option<Vec<String>> {
-    let spec = pod.spec.as_ref()?;
-    if pod.is_mirror() || spec.node_name.is_some() {
-        return None;
-    }
-
-    let namespace = request.namespace.as_deref()?;
-    let workload = pod.workload()?;
-    handlers
-        .index
-        .with_new_pod_holds(namespace, &workload, node_affinity::nodes_to_avoid)
+/// The creation of a pod of a Deployment or a Rollout.
+struct Creation<'a> {
+    handlers: &'a Handlers,
+    settings: &'a Settings,
+    namespace: &'a str,
+    /// The qualified name of the workload.
+    workload: &'a str,
+    pod: &'a Pod<'a>,
+    spec: &'a Spec<'a>,
+    is_dry_run: bool,
 }
 
-/// Returns the pod's `spec.affinity`, which is null if it is unset, or `None` if it cannot be parsed.
-fn own_affinity(pod: &Pod<'_>) -> Option<Value> {
-    match pod.spec.as_ref()?.affinity {
-        Some(raw) => serde_json::from_str(raw.get()).ok(),
-        None => Some(Value::Null),
-    }
-}
+impl Creation<'_> {
+    /// Returns the JSON Patch, or `None` if the pod remains unchanged.
+    fn patch(&self, body: &[u8]) -> Option<Vec<u8>> {
+        let Self {
+            handlers,
+            settings,
+            namespace,
+            workload,
+            ..
+        } = *self;
+        let index = &handlers.index;
 
-/// Returns the operations that exclude held pods from the pod's topology spread, or `None` if its constraints are unset
-/// or cannot be parsed.
-fn spread_without_held_pods(pod: &Pod<'_>) -> Option<Vec<AddOperation>> {
-    let raw = pod.spec.as_ref()?.topology_spread?;
-    let constraints: Vec<Value> = serde_json::from_str(raw.get()).ok()?;
-    Some(topology_spread::ignore_held_pods(&constraints))
-}
+        let is_protected = !settings.rules.excludes(namespace)
+            && index.protects_new_pod(namespace, workload, &settings.default_policy);
+        // A pod with a node name bypasses the scheduler.
+        let is_replacement =
+            self.spec.node_name.is_none() && index.is_in_handover(namespace, workload);
+        if !(is_protected || is_replacement) || self.pod.is_mirror() || self.may_be_rejected() {
+            return None;
+        }
 
-/// Returns the operation that adds Belay to a protected pod's `spec.evictionResponders`.
-fn responder_operation(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &Request<'_, Pod<'_>>,
-    pod: &Pod<'_>,
-) -> Option<AddOperation> {
-    if !handlers.supports_responders() || pod.is_mirror() {
-        return None;
-    }
-    let namespace = request.namespace.as_deref()?;
-    if settings.rules.excludes(namespace) {
-        return None;
-    }
-    let workload = pod.workload()?;
-    if !handlers
-        .index
-        .protects_new_pod(namespace, &workload, &settings.default_policy)
-    {
-        return None;
+        // Few pods get this far, so only they are parsed a second time.
+        let review: Review<'_, NewPod> = serde_json::from_slice(body).ok()?;
+        let new_pod = review.request?.object?;
+
+        let mut additions = Vec::new();
+        let mut nodes = Vec::new();
+        if is_replacement {
+            nodes = index.nodes_to_avoid(namespace, workload, &new_pod);
+            additions.extend(self.spread_without_held_pods().unwrap_or_default());
+        }
+        if is_protected {
+            additions.extend(self.responder());
+            additions.extend(self.sleep(&new_pod));
+        }
+
+        let own_affinity = parse_optional(self.spec.affinity).ok()?.unwrap_or_default();
+        let affinity = node_affinity::patch(&nodes, &own_affinity);
+        if affinity.is_some() {
+            handlers.metrics.affinity_added();
+        } else if additions.is_empty() {
+            return None;
+        }
+        Some(encode_with_affinity(affinity, additions))
     }
 
-    let spec = pod.spec.as_ref()?;
-    let responders = parse_optional(spec.eviction_responders).ok()?;
-    let group = parse_optional(spec.scheduling_group).ok()?;
-    lifecycle::entry(responders.as_ref(), group.as_ref())
+    /// Returns whether a change could prevent the pod's creation. Without a working watch, Belay would not notice that.
+    fn may_be_rejected(&self) -> bool {
+        let handlers = self.handlers;
+        let is_watch_failing = handlers
+            .health
+            .iter()
+            .any(|health| &*health.what == REPLICA_SETS_WATCH && health.stale_error().is_some());
+        let now = handlers.clock.now().wall;
+        is_watch_failing
+            || handlers
+                .index
+                .has_rejected_pods(self.namespace, self.workload, now)
+    }
+
+    /// Returns the operations that exclude held pods from the pod's topology spread, or `None` if Belay cannot label
+    /// held pods, or the constraints are unset or cannot be parsed.
+    fn spread_without_held_pods(&self) -> Option<Vec<AddOperation>> {
+        if !self.settings.default_policy.settings.can_mark_pods() {
+            return None;
+        }
+        let constraints: Vec<Value> =
+            serde_json::from_str(self.spec.topology_spread?.get()).ok()?;
+        Some(topology_spread::ignore_held_pods(&constraints))
+    }
+
+    /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
+    fn responder(&self) -> Option<AddOperation> {
+        if !self.handlers.supports_responders() {
+            return None;
+        }
+
+        let responders = parse_optional(self.spec.eviction_responders).ok()?;
+        let group = parse_optional(self.spec.scheduling_group).ok()?;
+        let operation = lifecycle::entry(responders.as_ref(), group.as_ref())?;
+        if !self.is_dry_run {
+            self.handlers.metrics.responder_added();
+        }
+        Some(operation)
+    }
+
+    /// Returns the operations that add the `preStop` sleep.
+    fn sleep(&self, pod: &NewPod) -> Vec<AddOperation> {
+        let index = &self.handlers.index;
+        if !index.has_service(self.namespace, &pod.metadata.labels) {
+            return Vec::new();
+        }
+
+        let default = &self.settings.default_policy;
+        let now = self.handlers.clock.now().wall;
+        match index.pre_stop_seconds(self.namespace, self.workload, default, now) {
+            Some(seconds) => pre_stop::patch(pod, seconds),
+            None => Vec::new(),
+        }
+    }
 }
 
 fn parse_optional(raw: Option<&RawValue>) -> serde_json::Result<Option<Value>> {

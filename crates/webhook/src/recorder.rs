@@ -14,9 +14,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use belay_api::config::DefaultPolicy;
 use belay_decide::drain::Moment;
 use belay_decide::hold::Facts;
-use belay_decide::policy::DefaultPolicy;
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, hold_name};
 use jiff::{SignedDuration, Timestamp};
@@ -33,7 +33,7 @@ use belay_cluster::metrics::Metrics;
 use belay_cluster::rate::TokenBucket;
 use belay_cluster::tasks::Tasks;
 
-/// Maximum number of queued writes. At 20 writes per second this is 50 s of work, which is longer than an eviction
+/// Maximum number of queued writes. At 100 writes per second this is 10 s of work, which is longer than an eviction
 /// client's retry interval. Further entries would be stale.
 const QUEUE_CAPACITY: usize = 1024;
 

@@ -15,9 +15,17 @@ use super::memory::StaleSince;
 use belay_cluster::cache::index::{WorkloadKey, derive_workload_name};
 use belay_cluster::held_pod;
 use belay_cluster::live::pods::LiveReader;
+use belay_cluster::live::removal::await_signal;
 use belay_cluster::populate::HOLDS_WATCH;
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
+
+/// The protection of a pod that only a handover protects, and only while it is ready.
+const BY_POLICY: PodProtection = PodProtection {
+    rule: false,
+    policy: true,
+    unready: false,
+};
 
 /// Returns a short hold if the cache would allow the eviction, but a live read shows that the pod may be protected.
 /// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
@@ -56,7 +64,7 @@ pub(super) async fn hold_if_stale(
         Err(problem) => {
             return match hold_unread_pod(handlers, settings, request, is_policy_unseen, now) {
                 Some(held) => Ok(Some(held)),
-                None => Err(report_failure(request, &problem)),
+                None => Err(report_failure(request, "pod", &problem)),
             };
         }
     };
@@ -72,6 +80,31 @@ pub(super) async fn hold_if_stale(
         unready: by_policy.strategy == Some(Strategy::Recreate) && !is_cached_as_unready,
     };
     Ok(hold_briefly(handlers, settings, request, &view, protection))
+}
+
+/// Returns a short hold if the default policy protects the pod, and the cache may lack the removal signal of its node. If
+/// the node still cannot be read when that hold ends, the error is a warning for the eviction client.
+pub(super) async fn hold_for_unseen_signal(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+    live: Option<&LiveReader>,
+) -> Result<Option<Held>, String> {
+    let Some(reader) = live else { return Ok(None) };
+    if !handlers.is_synced() {
+        return Ok(None);
+    }
+
+    let Some(unseen) = await_signal(&handlers.index, settings, request, reader).await else {
+        return Ok(None);
+    };
+    match (
+        hold_briefly(handlers, settings, request, &unseen.pod, BY_POLICY),
+        unseen.problem,
+    ) {
+        (None, Some(problem)) => Err(report_failure(request, "pod's node", &problem)),
+        (held, _) => Ok(held),
+    }
 }
 
 /// Holds a pod that could not be read, if a handover would protect it once it is ready.
@@ -93,25 +126,20 @@ fn hold_unread_pod(
         true,
         |facts| stale_cache::assume_ready(request, facts, is_policy_unseen, now),
     )?;
-    let protection = PodProtection {
-        rule: false,
-        policy: true,
-        unready: false,
-    };
-    hold_briefly(handlers, settings, request, &view, protection)
+    hold_briefly(handlers, settings, request, &view, BY_POLICY)
 }
 
 /// Logs a failed read, and returns the warning for the eviction client.
-fn report_failure(request: &hold::Request<'_>, problem: &str) -> String {
+fn report_failure(request: &hold::Request<'_>, object: &str, problem: &str) -> String {
     tracing::warn!(
         namespace = %request.namespace,
         pod = %request.name,
         %problem,
-        "failed to read a new or uncached pod from the API server; allowing its eviction based on the cache \
-         (check the API server's latency, and that the webhook can get pods)"
+        "failed to read the {object} from the API server; allowing the eviction based on the cache (check the API \
+         server's latency, and that the webhook can get pods and nodes)"
     );
     format!(
-        "belay: the eviction is allowed based on a cache that may be out of date, because the pod could not \
+        "belay: the eviction is allowed based on a cache that may be out of date, because the {object} could not \
          be read: {problem}"
     )
 }

@@ -77,6 +77,6 @@ fn is_cached_as_unprotected(
         request.name,
         &settings.default_policy,
         true,
-        |facts| stale_cache::needs_policy(request, facts),
+        |facts| stale_cache::needs_policy(request, facts, handlers.clock.now().wall),
     )
 }

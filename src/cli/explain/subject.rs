@@ -78,6 +78,11 @@ impl Subject {
         })
     }
 
+    /// Returns whether the argument is the type of workloads, without a name.
+    pub(super) fn is_workload_list(&self) -> bool {
+        self.kind == Kind::Workload && self.name.is_none()
+    }
+
     /// Resolves the object from `TYPE/NAME` or the separate `name` argument. Either can include a namespace, except for
     /// a node.
     pub(super) fn resolve<'a>(

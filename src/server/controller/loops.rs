@@ -18,8 +18,8 @@ use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::watch::Health;
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
-    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, policies,
-    probe, standby, unprotected,
+    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, history,
+    policies, probe, standby, unprotected,
 };
 
 /// The running control loops.
@@ -82,6 +82,9 @@ pub(super) fn start(
         "unprotected evictions",
         unprotected::run(shared.clone(), terminate()),
     );
+    if process.config.holds_evictions() {
+        spawn("history", history::run(shared.clone(), terminate()));
+    }
     let config = process.config.clone();
     spawn(
         "mistakes",

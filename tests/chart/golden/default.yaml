@@ -98,7 +98,7 @@ data:
   config.yaml: |
     evictionHold:
       enabled: true
-      historyTTL: 1h
+      historyTTL: 72h
       excludedNamespaces: []
       ignoreEvictors: []
       ignoreRestarters: true
@@ -112,7 +112,7 @@ data:
       defaultPolicy:
         enabled: false
         namespaces: []
-        handover: Restart
+        handover: Auto
         trigger: OnEviction
         surgeReplicas: 1
         readinessDeadlineSeconds: 600
@@ -135,7 +135,7 @@ data:
       leaseDuration: 15s
       renewDeadline: 10s
       retryPeriod: 2s
-    writesPerSecond: 20
+    writesPerSecond: 100
 ---
 # Source: belay/templates/controller/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -159,7 +159,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Finds namespaces that opt out with the belay.dev/ignore label.
+  # Finds namespaces that opt out or in with a label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
@@ -190,6 +190,10 @@ rules:
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [list, watch]
+  # The default policy leaves a pod to its budget.
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
   # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
@@ -197,10 +201,10 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, watch]
-  # Creates holds for evictions that do not reach the webhook, and deletes holds after historyTTL.
+  # Creates holds for evictions that do not reach the webhook, labels old ones, and deletes them after historyTTL.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
-    verbs: [create, delete]
+    verbs: [create, patch, delete]
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
     verbs: [patch]
@@ -219,10 +223,6 @@ rules:
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [list, watch]
-  # If a replacement pod is unschedulable, checks whether the held pod can be evicted.
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [list]
   - apiGroups: [belay.dev]
     resources: [handoverpolicies/status]
     verbs: [patch]
@@ -328,7 +328,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Finds namespaces that opt out with the belay.dev/ignore label.
+  # Finds namespaces that opt out or in with a label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
@@ -358,6 +358,14 @@ rules:
     verbs: [list, watch]
   - apiGroups: [argoproj.io]
     resources: [rollouts]
+    verbs: [list, watch]
+  # The default policy leaves a pod to its budget.
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  # A new pod gets a preStop sleep only if a Service selects it.
+  - apiGroups: [""]
+    resources: [services]
     verbs: [list, watch]
   # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]
@@ -645,7 +653,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 8a625e48dd23a32a0fc709cc43f5a5ab7a8d47ea022bbcfda82a2dd5ad295adc
+        checksum/config: 06fa83f3223a649d89c66b584b1952e2a565b3d4465e81d2c4f1415d63312ebb
         kubectl.kubernetes.io/default-container: controller
       labels:
         app.kubernetes.io/component: controller
@@ -803,7 +811,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 8a625e48dd23a32a0fc709cc43f5a5ab7a8d47ea022bbcfda82a2dd5ad295adc
+        checksum/config: 06fa83f3223a649d89c66b584b1952e2a565b3d4465e81d2c4f1415d63312ebb
         kubectl.kubernetes.io/default-container: webhook
       labels:
         app.kubernetes.io/component: webhook
@@ -1177,7 +1185,7 @@ spec:
       - {apiGroups: [keda.sh], apiVersions: ["*"], resources: [scaledobjects], operations: [UPDATE]}
       - {apiGroups: [argoproj.io], apiVersions: ["*"], resources: [rollouts], operations: [UPDATE]}
       - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE]}
-      - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE]}
+      - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE, UPDATE]}
       - {apiGroups: [lifecycle.k8s.io], apiVersions: ["*"], resources: [evictions/status], operations: [UPDATE]}
       - apiGroups: [admissionregistration.k8s.io]
         apiVersions: [v1]
@@ -1292,6 +1300,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
+        + (variables.isController && variables.resource == "evictionholds" ? ["label belay.dev/archived"] : [])
         + (variables.leases || variables.restores ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-

@@ -11,10 +11,13 @@ use super::belay::Belay;
 use super::namespace::Namespace;
 use crate::clock;
 
-/// Returns the YAML of a HandoverPolicy for a Deployment. `spec` contains additional lines for its spec.
+/// Returns the YAML of a HandoverPolicy for a Deployment. `spec` contains additional lines for its spec. Unless they
+/// specify a method, it is `Restart`, so that a policy behaves the same with every version of the CRD.
 pub fn policy(name: &str, spec: &str) -> String {
+    let method = (!spec.contains("handover:")).then_some("handover: Restart");
     let extra_spec = spec
         .lines()
+        .chain(method)
         .map(|line| format!("  {}", line.trim_end()))
         .collect::<Vec<_>>()
         .join("\n");

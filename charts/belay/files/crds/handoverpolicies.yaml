@@ -55,13 +55,14 @@ spec:
                 nullable: true
                 type: string
               handover:
-                default: Restart
+                default: Auto
                 description: |-
                   How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
                   Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
                   use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
                   creates the replacement; it does not modify the Deployment. Auto uses Detach. If that is disabled, cannot work or is
-                  rejected, Auto uses Restart while the workload has one replica, and Scale otherwise.
+                  rejected, Auto uses Restart while the workload has one replica, and Scale otherwise. With a selector, Auto skips
+                  Deployments with the strategy Recreate or with maxSurge: 0.
                 enum:
                 - Restart
                 - Scale
@@ -104,6 +105,16 @@ spec:
                 - Release
                 - RollBack
                 type: string
+              preStopSeconds:
+                description: |-
+                  Seconds of the preStop sleep that Belay adds to new pods that a Service selects and that have no preStop hook, so
+                  that proxies remove a deleted pod before it stops. Belay raises the pod's grace period by as much. Defaults to 5.
+                  0 disables the sleep.
+                format: int32
+                maximum: 300.0
+                minimum: 0.0
+                nullable: true
+                type: integer
               readinessDeadlineSeconds:
                 default: 600
                 description: |-

@@ -46,7 +46,7 @@ spec:
       - {apiGroups: [keda.sh], apiVersions: ["*"], resources: [scaledobjects], operations: [UPDATE]}
       - {apiGroups: [argoproj.io], apiVersions: ["*"], resources: [rollouts], operations: [UPDATE]}
       - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE]}
-      - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE]}
+      - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE, UPDATE]}
       - {apiGroups: [lifecycle.k8s.io], apiVersions: ["*"], resources: [evictions/status], operations: [UPDATE]}
       - apiGroups: [admissionregistration.k8s.io]
         apiVersions: [v1]
@@ -139,6 +139,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
+        + (variables.isController && variables.resource == "evictionholds" ? ["label belay.dev/archived"] : [])
         + (variables.leases || variables.restores ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-

@@ -36,7 +36,7 @@ rules:
     verbs: [list, watch]
     {{- end }}
   {{- if include "belay.holds" . }}
-  # Finds namespaces that opt out with the belay.dev/ignore label.
+  # Finds namespaces that opt out or in with a label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
@@ -71,6 +71,12 @@ rules:
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [list, watch]
+  {{- if not .Values.deletionCost.enabled }}
+  # The default policy leaves a pod to its budget.
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  {{- end }}
   # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
@@ -132,10 +138,10 @@ rules:
   {{- end }}
   {{- end }}
   {{- if include "belay.holds" . }}
-  # Creates holds for evictions that do not reach the webhook, and deletes holds after historyTTL.
+  # Creates holds for evictions that do not reach the webhook, labels old ones, and deletes them after historyTTL.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
-    verbs: [create, delete]
+    verbs: [create, patch, delete]
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
     verbs: [patch]
@@ -156,12 +162,6 @@ rules:
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [list, watch]
-  {{- if not .Values.deletionCost.enabled }}
-  # If a replacement pod is unschedulable, checks whether the held pod can be evicted.
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [list]
-  {{- end }}
   - apiGroups: [belay.dev]
     resources: [handoverpolicies/status]
     verbs: [patch]

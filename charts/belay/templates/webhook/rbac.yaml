@@ -22,7 +22,7 @@ rules:
     resources: [pods]
     verbs: [get, list, watch]
   {{- if include "belay.holds" . }}
-  # Finds namespaces that opt out with the belay.dev/ignore label.
+  # Finds namespaces that opt out or in with a label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
@@ -56,6 +56,16 @@ rules:
     verbs: [list, watch]
   - apiGroups: [argoproj.io]
     resources: [rollouts]
+    verbs: [list, watch]
+  {{- if not .Values.deletionCost.enabled }}
+  # The default policy leaves a pod to its budget.
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  {{- end }}
+  # A new pod gets a preStop sleep only if a Service selects it.
+  - apiGroups: [""]
+    resources: [services]
     verbs: [list, watch]
   # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]

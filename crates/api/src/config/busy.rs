@@ -17,7 +17,7 @@ use belay_decide::view::GroupKind;
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
-use super::selector::PodSelector;
+use super::selector::StrictSelector;
 use super::{duration, to_signed};
 
 /// The `busyHints` section.
@@ -39,7 +39,7 @@ pub struct RuleConfig {
     /// Namespaces that the rule applies to. Empty means all namespaces that are not excluded.
     #[serde(default)]
     pub namespaces: Vec<String>,
-    pub pod_selector: PodSelector,
+    pub pod_selector: StrictSelector,
     /// The owner object that expressions read as `owner`.
     #[serde(default)]
     pub owner: Option<OwnerConfig>,
@@ -285,7 +285,7 @@ impl RuleConfig {
     fn compile_selector(&self) -> Result<RuleSelector, String> {
         let selector = self
             .pod_selector
-            .compile()
+            .compile("podSelector", "pod")
             .map_err(|problem| format!("rule {}: {problem}", self.name))?;
         Ok(RuleSelector {
             selector,

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use belay_decide::handover::HandoverRules;
-use belay_decide::policy::{self, DefaultPolicy, OnFailure, Settings};
+use belay_decide::policy::{self, OnFailure, Settings};
+use belay_decide::view::{DeploymentView, WorkloadKind};
 use jiff::SignedDuration;
+use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
+use super::selector::StrictSelector;
 use super::{duration, to_signed};
 use crate as api;
 
@@ -15,14 +18,47 @@ use crate as api;
 /// (`belay_webhook::recorder::STATUS_UPDATE_INTERVAL`), and the write itself also takes time.
 const MIN_ABANDON_AFTER: Duration = Duration::from_secs(270);
 
+/// The longest `preStopSeconds`, as in a HandoverPolicy.
+const MAX_PRE_STOP_SECONDS: u32 = 300;
+
+/// The cluster's default policy, in the form that decisions read.
+#[derive(Clone, Debug, Default)]
+pub struct DefaultPolicy {
+    /// The namespaces that the policy applies to, in addition to those that opt in with a label. `*` matches all.
+    pub namespaces: Vec<String>,
+    /// The policy skips the Deployments that one of these selects.
+    pub exclude: Vec<Selector>,
+    /// These also apply to workloads that opt in with an annotation.
+    pub settings: Settings,
+}
+
+impl DefaultPolicy {
+    /// Returns whether the policy protects a workload that has not opted in. `has_label` is whether its namespace has.
+    pub fn covers(&self, workload: &DeploymentView, has_label: bool) -> bool {
+        let matches_namespace = |name: &String| name == "*" || *name == workload.namespace;
+        workload.kind == WorkloadKind::Deployment
+            && (has_label || self.namespaces.iter().any(matches_namespace))
+            && !self.excludes(workload)
+    }
+
+    /// Returns whether one of the `exclude` selectors matches the workload.
+    pub fn excludes(&self, workload: &DeploymentView) -> bool {
+        self.exclude
+            .iter()
+            .any(|selector| selector.matches(&workload.labels))
+    }
+}
+
 /// The policy for Deployments without a HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DefaultPolicyConfig {
-    /// If false, only Deployments with an annotation or a HandoverPolicy are protected.
+    /// If false, the policy applies only to namespaces that opt in with a label.
     pub enabled: bool,
-    /// Namespace names, or `*` for all.
+    /// Namespace names, or `*` for all. Empty also means all.
     pub namespaces: Vec<String>,
+    /// Selectors of the Deployments that the policy skips.
+    pub exclude: Vec<StrictSelector>,
     pub handover: api::HandoverMode,
     pub trigger: api::Trigger,
     /// Maximum number of replicas that a Scale handover adds.
@@ -35,6 +71,8 @@ pub struct DefaultPolicyConfig {
     pub on_failure: api::OnFailure,
     /// What to do if waiting cannot make a replacement pod available.
     pub on_blocked: api::OnBlocked,
+    /// The `preStop` sleep that new pods get. 0 disables it.
+    pub pre_stop_seconds: u32,
 }
 
 impl Default for DefaultPolicyConfig {
@@ -42,13 +80,15 @@ impl Default for DefaultPolicyConfig {
         Self {
             enabled: false,
             namespaces: Vec::new(),
-            handover: api::HandoverMode::Restart,
+            exclude: Vec::new(),
+            handover: api::HandoverMode::Auto,
             trigger: api::Trigger::OnEviction,
             surge_replicas: policy::DEFAULT_SURGE_REPLICAS,
             readiness_deadline_seconds: policy::DEFAULT_READINESS_DEADLINE_SECONDS,
             on_failure: api::OnFailure::Release,
             max_detached_pods: policy::DEFAULT_MAX_DETACHED_PODS,
             on_blocked: api::OnBlocked::Release,
+            pre_stop_seconds: policy::DEFAULT_PRE_STOP_SECONDS,
         }
     }
 }
@@ -72,20 +112,41 @@ impl DefaultPolicyConfig {
             return Err(("evictionHold.defaultPolicy.maxDetachedPods", problem));
         }
 
-        if self.enabled && self.namespaces.is_empty() {
-            let problem =
-                "must list at least one namespace, or \"*\", when defaultPolicy is enabled"
-                    .to_owned();
-            return Err(("evictionHold.defaultPolicy.namespaces", problem));
+        if self.pre_stop_seconds > MAX_PRE_STOP_SECONDS {
+            let problem = format!("must be from 0 to {MAX_PRE_STOP_SECONDS}");
+            return Err(("evictionHold.defaultPolicy.preStopSeconds", problem));
         }
-        Ok(())
+
+        match self.exclusions() {
+            Ok(_) => Ok(()),
+            Err(problem) => Err(("evictionHold.defaultPolicy.exclude", problem)),
+        }
     }
 
-    /// Converts the section to the policy that decisions use.
+    /// Compiles `exclude`. Any mistake is an error, because it would apply the policy to a workload against the user's wish.
+    fn exclusions(&self) -> Result<Vec<Selector>, String> {
+        let mut selectors = Vec::new();
+        for (index, selector) in self.exclude.iter().enumerate() {
+            let field = format!("selector {}", index + 1);
+            if let Some(mistake) = selector.mistakes(&field).into_iter().next() {
+                return Err(mistake);
+            }
+            selectors.push(selector.compile(&field, "Deployment")?);
+        }
+        Ok(selectors)
+    }
+
+    /// Converts the section, which [`Self::check`] has validated, to the policy that decisions use.
     pub(super) fn policy(&self, disabled: Vec<policy::Mode>) -> DefaultPolicy {
+        let namespaces = match (self.enabled, self.namespaces.is_empty()) {
+            (false, _) => Vec::new(),
+            (true, true) => vec!["*".to_owned()],
+            (true, false) => self.namespaces.clone(),
+        };
+
         DefaultPolicy {
-            enabled: self.enabled,
-            namespaces: self.namespaces.clone(),
+            namespaces,
+            exclude: self.exclusions().unwrap_or_default(),
             settings: Settings {
                 mode: self.handover.into(),
                 is_auto: self.handover == api::HandoverMode::Auto,
@@ -98,6 +159,7 @@ impl DefaultPolicyConfig {
                 },
                 max_detached_pods: self.max_detached_pods,
                 on_blocked: self.on_blocked.into(),
+                pre_stop_seconds: self.pre_stop_seconds,
                 disabled,
                 ..Settings::default()
             },

@@ -164,7 +164,7 @@ fn check_selection(rule: &RuleConfig, excluded: &[String], scope: &[String]) -> 
     }
 
     let mut problems = with_prefix("namespaces", namespace_problems);
-    problems.extend(rule.pod_selector.mistakes());
+    problems.extend(rule.pod_selector.mistakes("podSelector"));
     problems
 }
 

@@ -1,6 +1,6 @@
-//! The label selector of a busy rule.
+//! A label selector in the configuration.
 //!
-//! The Kubernetes type ignores unknown keys, so a typo would select more pods than intended. This type records them.
+//! The Kubernetes type ignores unknown keys, so a typo would select more objects than intended. This type records them.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const LABEL_SYNTAX: &str =
 /// A label selector that retains unknown keys.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PodSelector {
+pub struct StrictSelector {
     match_labels: Option<BTreeMap<String, String>>,
     match_expressions: Option<Vec<Requirement>>,
     #[serde(flatten)]
@@ -33,55 +33,56 @@ struct Requirement {
     unknown: BTreeMap<String, Value>,
 }
 
-impl PodSelector {
-    /// Compiles the selector. Fails if it is invalid or would select every pod.
-    pub(super) fn compile(&self) -> Result<Selector, String> {
+impl StrictSelector {
+    /// Compiles the selector. Fails if it is invalid or would select every object. `field` names it in errors.
+    pub(super) fn compile(&self, field: &str, kind: &str) -> Result<Selector, String> {
         let requirements = self
             .requirements()
             .map(Requirement::compile)
             .collect::<Result<_, _>>()
-            .map_err(|problem| format!("podSelector: {problem}"))?;
+            .map_err(|problem| format!("{field}: {problem}"))?;
 
         let selector = LabelSelector {
             match_labels: self.match_labels.clone(),
             match_expressions: Some(requirements),
         };
         let selector = Selector::try_from(selector)
-            .map_err(|error| format!("podSelector is not a valid label selector: {error}"))?;
+            .map_err(|error| format!("{field} is not a valid label selector: {error}"))?;
 
         if selector.selects_all() {
-            let cause = self.mistakes().into_iter().next();
-            return Err(cause
-                .unwrap_or_else(|| "podSelector is empty and would select every pod".to_owned()));
+            let cause = self.mistakes(field).into_iter().next();
+            return Err(
+                cause.unwrap_or_else(|| format!("{field} is empty and would select every {kind}"))
+            );
         }
         Ok(selector)
     }
 
     /// Returns a message for each ignored key, and for each label key or value that the API server would reject.
-    pub(super) fn mistakes(&self) -> Vec<String> {
+    pub(super) fn mistakes(&self, field: &str) -> Vec<String> {
         let mut mistakes = Vec::new();
 
         for key in self.unknown.keys() {
             mistakes.push(format!(
-                "podSelector has an unknown key {key}; valid keys are matchLabels and matchExpressions"
+                "{field} has an unknown key {key}; valid keys are matchLabels and matchExpressions"
             ));
         }
         for requirement in self.requirements() {
             for key in requirement.unknown.keys() {
                 mistakes.push(format!(
-                    "podSelector.matchExpressions has an unknown key {key}; valid keys are key, operator and values"
+                    "{field}.matchExpressions has an unknown key {key}; valid keys are key, operator and values"
                 ));
             }
         }
 
         for key in self.label_keys().filter(|key| !is_label_key(key)) {
             mistakes.push(format!(
-                "podSelector: {key:?} is not a valid label key: {LABEL_SYNTAX}, with an optional domain/ prefix"
+                "{field}: {key:?} is not a valid label key: {LABEL_SYNTAX}, with an optional domain/ prefix"
             ));
         }
         for value in self.label_values().filter(|value| !is_label_value(value)) {
             mistakes.push(format!(
-                "podSelector: {value:?} is not a valid label value: {LABEL_SYNTAX}"
+                "{field}: {value:?} is not a valid label value: {LABEL_SYNTAX}"
             ));
         }
 

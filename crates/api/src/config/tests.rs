@@ -14,7 +14,7 @@ fn parse(text: &str) -> Result<Config, ConfigError> {
 fn omitted_keys_use_documented_defaults() {
     let config = parse(MINIMAL).unwrap();
     assert!(config.eviction_hold.enabled);
-    assert_eq!(config.eviction_hold.history_ttl, Duration::from_hours(1));
+    assert_eq!(config.eviction_hold.history_ttl, Duration::from_hours(72));
     assert_eq!(
         config.leader_election.lease_duration,
         Duration::from_secs(15)
@@ -174,8 +174,11 @@ fn invalid_file_error_includes_key_and_fix() {
         ),
         (
             "deletionCost.writesPerSecond equals writesPerSecond",
-            "deletionCost: {enabled: true, writesPerSecond: 20}",
-            &["deletionCost.writesPerSecond", "below writesPerSecond (20)"],
+            "deletionCost: {enabled: true, writesPerSecond: 100}",
+            &[
+                "deletionCost.writesPerSecond",
+                "below writesPerSecond (100)",
+            ],
         ),
         (
             "too short a probe interval",
@@ -188,9 +191,17 @@ fn invalid_file_error_includes_key_and_fix() {
             &["probe.interval", "10m"],
         ),
         (
-            "an enabled defaultPolicy without namespaces",
-            "evictionHold: {defaultPolicy: {enabled: true}}",
-            &["evictionHold.defaultPolicy.namespaces", "\"*\""],
+            "an exclusion with a mistyped key",
+            "evictionHold: {defaultPolicy: {exclude: [{matchLabel: {app: bot}}]}}",
+            &[
+                "evictionHold.defaultPolicy.exclude",
+                "unknown key matchLabel",
+            ],
+        ),
+        (
+            "a preStop sleep above the limit",
+            "evictionHold: {defaultPolicy: {preStopSeconds: 301}}",
+            &["evictionHold.defaultPolicy.preStopSeconds", "300"],
         ),
     ];
     for (name, extra, expected) in table {

@@ -13,8 +13,8 @@ use super::with_timeout;
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 
-/// Capacity of the Event queue. Draining a full node creates three Events for each of its 110 pods.
-pub(super) const EVENT_QUEUE: usize = 512;
+/// Capacity of the Event queue. Draining ten full nodes creates three Events for each of their 1,100 pods.
+pub(super) const EVENT_QUEUE: usize = 4096;
 
 /// Sustained rate limit for Events, so that they do not compete with the writes that a drain waits for.
 const EVENTS_PER_SECOND: u32 = 10;

@@ -1,6 +1,7 @@
 //! EvictionHold writes, used by the applier and by the webhook's recorder.
 
 use belay_core::api_versions::BELAY_V1ALPHA1;
+use belay_decide::history::ARCHIVED_LABEL;
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldSpec, HoldStatus, Mode, Outcome, Phase};
 use jiff::Timestamp;
@@ -66,6 +67,25 @@ pub(super) async fn update(
         .patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch))
         .await?;
     Ok(written.metadata)
+}
+
+/// Adds the label that removes a hold from the caches, if the hold is unchanged.
+pub(super) async fn archive(
+    client: &Client,
+    hold: &ObjectRef,
+    completed_at: Timestamp,
+) -> kube::Result<()> {
+    let patch = json!({
+        "metadata": {
+            "uid": hold.uid,
+            "resourceVersion": hold.resource_version,
+            "labels": { ARCHIVED_LABEL: completed_at.as_second().to_string() },
+        },
+    });
+    holds_api(client, &hold.namespace)
+        .patch_metadata(&hold.name, &belay_patch_params(), &Patch::Merge(patch))
+        .await
+        .map(drop)
 }
 
 /// Deletes a hold if it is unchanged.

@@ -5,6 +5,7 @@
 //! changes, each write records the keys that it affects in [`Dirty`], so the controller reconciles only those.
 
 mod autoscalers;
+mod budgets;
 mod busy;
 mod changes;
 mod dirty;
@@ -13,6 +14,7 @@ mod launches;
 mod marked_pods;
 mod namespaces;
 mod neighbors;
+mod new_pods;
 mod nodes;
 mod obstacles;
 mod removals;
@@ -43,7 +45,7 @@ pub use self::busy::{
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::PodEvictions;
 pub use self::launches::NodeClaimSink;
-pub use self::namespaces::IgnoredNamespace;
+pub use self::namespaces::{IgnoredNamespace, ProtectedNamespace};
 pub use self::neighbors::LeavingPod;
 pub use self::nodes::ObservedNode;
 pub use self::sinks::IndexSink;
@@ -108,6 +110,11 @@ struct State {
     stateful_sets: NamespacedMap<StatefulSet>,
     /// Namespaces that opted out.
     ignored_namespaces: HashSet<Box<str>>,
+    /// Namespaces that opted in to the default policy.
+    protected_namespaces: HashSet<Box<str>>,
+    budgets: budgets::Budgets,
+    /// What decides how the webhook changes a new pod.
+    new_pods: new_pods::NewPods,
     policies: NamespacedMap<Policy>,
     holds: NamespacedMap<HoldView>,
     /// Names of handover holds by workload.
@@ -184,6 +191,9 @@ impl Index {
             exclusive_claims,
             stateful_sets,
             ignored_namespaces: ignored,
+            protected_namespaces,
+            budgets,
+            new_pods,
             policies,
             holds,
             holds_by_workload,
@@ -211,6 +221,9 @@ impl Index {
             && exclusive_claims.is_empty()
             && stateful_sets.is_empty()
             && ignored.is_empty()
+            && protected_namespaces.is_empty()
+            && budgets.is_empty()
+            && new_pods.is_empty()
             && policies.is_empty()
             && holds.is_empty()
             && holds_by_workload.is_empty()

@@ -1,6 +1,5 @@
 //! Live reads that show whether a pod can run only on its node. The cache has neither volumes nor node affinities.
 
-use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::pinned::is_recreated_after_drain;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_decide::view::PodView;
@@ -9,9 +8,7 @@ use kube::{Api, Client};
 
 use super::placement::{PodPlacement, needs_node};
 use super::pods::LiveReader;
-use crate::clock::Clock;
 use crate::project;
-use crate::watch::subset::NodeSubset;
 
 /// Where a pod's replacement can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,30 +29,6 @@ pub enum ReadError {
 }
 
 impl LiveReader {
-    /// Reads whether a pod's node has a built-in, hard removal signal. kubectl evicts right after it cordons, so the
-    /// cache can be behind.
-    pub fn read_removal<'a>(
-        &'a self,
-        pod: &'a PodView,
-    ) -> BoxFuture<'a, Result<Option<NodeRemoval>, String>> {
-        Box::pin(async move {
-            let name = pod.node.as_deref().unwrap_or_default();
-            let read = |reader: Self| async move {
-                Api::<NodeSubset>::all(reader.client.clone())
-                    .get_opt(name)
-                    .await
-            };
-            let Some(node) = self.read_in_time(read).await? else {
-                return Ok(None);
-            };
-
-            let removal = evaluate_signals(&project::node(&node), &Signals::default())
-                .filter(|signal| !signal.soft)
-                .map(|signal| NodeRemoval::observe(None, signal, Clock::wall()));
-            Ok(removal)
-        })
-    }
-
     /// Reads a pod, and its claims and volumes unless its placement is `known`. Returns `None` if the pod has opted out
     /// or no longer exists.
     pub fn read_placement<'a>(

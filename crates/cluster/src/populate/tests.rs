@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use belay_api::config::DefaultPolicy;
 use belay_decide::busy::OwnerLookup;
 use belay_decide::cost::cluster::Cluster;
-use belay_decide::policy::DefaultPolicy;
 use belay_decide::view::GroupKind;
 use belay_decide::view::surge::SURGE_ANNOTATION;
 use serde_json::{Value, json};
@@ -361,10 +361,15 @@ async fn each_needed_kind_is_listed_exactly_once() {
                     .collect::<Vec<_>>()
             };
             let hands_over = expected.len() == ALL.len();
-            let handover_only = [SCALED.0, "rollout.argoproj.io"]
-                .into_iter()
-                .chain(OBSTACLES)
-                .filter(|_| hands_over);
+            let handover_only = [
+                SCALED.0,
+                "poddisruptionbudgets for the default policy",
+                "protected namespaces",
+                "rollout.argoproj.io",
+            ]
+            .into_iter()
+            .chain(OBSTACLES)
+            .filter(|_| hands_over);
             let with_namespaces = |name: &&'static str| {
                 [*name]
                     .into_iter()
@@ -409,6 +414,12 @@ async fn each_needed_kind_is_listed_exactly_once() {
                 .flatten();
             expected.extend(terminations.filter(|_| !needed.is_empty()));
             expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
+            // The default policy has its own watches, because a missing permission for them must stop nothing else.
+            expected.extend(
+                ["namespaces", "poddisruptionbudgets"]
+                    .into_iter()
+                    .filter(|_| hands_over),
+            );
             expected.extend((hands_over && has_addons).then_some(SCALED.1));
             expected.extend(cost.then_some("replicationcontrollers"));
             expected.extend((cost && !hands_over).then_some("deployments"));

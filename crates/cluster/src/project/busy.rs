@@ -8,6 +8,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use belay_core::annotations::PRE_STOP_SECONDS;
+use belay_core::pre_stop::own_grace_period;
 use belay_decide::busy::{BusyPod, ControllerRef, Fields, Owner, Rule, Waiting, hints};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION};
 use belay_decide::view::{GroupKind, PodPhase};
@@ -221,7 +223,10 @@ pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
         ready_since: ready_since(status),
         waiting: waiting(&object.data, created),
         exited_containers: exited_containers(status),
-        grace_period_seconds: spec["terminationGracePeriodSeconds"].as_i64(),
+        grace_period_seconds: own_grace_period(
+            spec["terminationGracePeriodSeconds"].as_i64(),
+            annotation(meta, PRE_STOP_SECONDS),
+        ),
         controller: controller(meta),
         marks: marks(meta),
         managed: managed(meta),

@@ -54,6 +54,7 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
         overdue_at: deleted.map(|time| time.0.saturating_add(grace).unwrap_or(Timestamp::MAX)),
         held: false,
         is_handed_over: false,
+        is_held_only_in_drain: false,
     }
 }
 

@@ -1,20 +1,26 @@
 //! Projects when a pod leaves its node, and how long that takes.
 
+use belay_core::annotations::PRE_STOP_SECONDS;
 use belay_core::duration::{grace_period, saturating_seconds};
 use belay_core::eviction::Controller;
+use belay_core::pre_stop::own_grace_period;
 use belay_decide::order::Group;
 use belay_decide::view::Shutdown;
 use belay_objects::Toleration;
 
-use super::condition;
 use super::removers::pod_controller;
+use super::{annotation, condition};
 use crate::watch::subset::PodSubset;
 
 pub(super) fn view(pod: &PodSubset) -> Shutdown {
     let controller = pod_controller(&pod.metadata);
     let is_daemon = controller == Controller::DaemonSet;
     let tolerations = &pod.spec.tolerations;
-    let grace = grace_period(pod.spec.termination_grace_period_seconds);
+    let added_sleep = annotation(&pod.metadata, PRE_STOP_SECONDS);
+    let grace = grace_period(own_grace_period(
+        pod.spec.termination_grace_period_seconds,
+        added_sleep,
+    ));
     let deletion = pod.metadata.deletion_timestamp.as_ref();
 
     Shutdown {
@@ -22,6 +28,7 @@ pub(super) fn view(pod: &PodSubset) -> Shutdown {
         is_skipped_by_karpenter: controller == Controller::Kubelet
             || tolerations.iter().any(Toleration::tolerates_disruption),
         is_evicted: is_evicted(pod),
+        has_added_sleep: added_sleep.is_some(),
         grace_seconds: saturating_seconds(grace.as_secs()),
         deletion_second: deletion.map_or(0, |at| saturating_seconds(at.0.as_second())),
     }

@@ -4,7 +4,7 @@
 mod tests;
 
 use belay_core::labels::HOSTNAME;
-use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in};
+use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in, is_opted_out};
 use belay_decide::view::{Spread, TemplateView};
 use belay_objects::{HandoverSpec, PodTerm, Probe, SpreadConstraint, TemplateContainer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -23,6 +23,7 @@ pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView
 
     TemplateView {
         lacks_pre_stop_hook: spec.lacks_pre_stop_delay(),
+        has_hook_without_sleep: spec.has_hook_without_sleep(),
         lacks_readiness_probe,
         is_pinned_to_node: !spec.node_name.is_empty() || spec.selects_one_node(),
         can_be_pinned: spec.can_be_pinned(),
@@ -89,6 +90,22 @@ fn selects_own_pods(term: &PodTerm, metadata: &TemplateMeta) -> bool {
     let selector = term.label_selector.as_ref().and_then(selector);
 
     !is_narrowed && selector.is_some_and(|selector| selector.matches(&metadata.labels))
+}
+
+/// Returns the workload's handover annotation. `Off` on the pod template takes precedence, because some charts and
+/// operators can annotate only pods.
+pub(super) fn handover<'a>(
+    workload: &'a ObjectMeta,
+    template: &'a TemplateMeta,
+) -> Option<&'a str> {
+    let on_template = template
+        .annotations
+        .get(HANDOVER_ANNOTATION)
+        .map(String::as_str);
+    if is_opted_out(on_template) {
+        return on_template;
+    }
+    super::annotation(workload, HANDOVER_ANNOTATION)
 }
 
 /// Describes an opt-in that is in the wrong place or has a misspelled key.

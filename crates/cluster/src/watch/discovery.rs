@@ -73,7 +73,7 @@ impl ServedKind {
 
     /// Returns the API for a namespace. Ignores `namespace` if the kind is cluster-scoped.
     pub fn api(&self, client: &Client, namespace: &str) -> Api<DynamicObject> {
-        if self.namespaced {
+        if self.namespaced && !namespace.is_empty() {
             Api::namespaced_with(client.clone(), namespace, &self.resource)
         } else {
             Api::all_with(client.clone(), &self.resource)

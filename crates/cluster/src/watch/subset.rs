@@ -10,7 +10,9 @@ use belay_decide::view::handover::SLOT_ANNOTATION;
 use belay_objects::{HandoverSpec, ScalerSpec};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, ReplicationController};
+use k8s_openapi::api::core::v1::{
+    Node, PersistentVolumeClaim, Pod, ReplicationController, Service,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
@@ -148,6 +150,8 @@ pub(crate) struct NodeSpec {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(crate) struct Taint {
     pub(crate) key: String,
+    #[serde(default)]
+    pub(crate) effect: String,
 }
 
 /// A ReplicationController.
@@ -299,6 +303,21 @@ pub(crate) struct DeploymentStatus {
 #[resource(inherit = StatefulSet)]
 pub struct StatefulSetSubset {
     pub metadata: ObjectMeta,
+}
+
+/// A Service.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = Service)]
+pub struct ServiceSubset {
+    pub metadata: ObjectMeta,
+    #[serde(default)]
+    pub(crate) spec: ServiceSpec,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+pub(crate) struct ServiceSpec {
+    #[serde(default)]
+    pub(crate) selector: BTreeMap<String, String>,
 }
 
 /// A PersistentVolumeClaim.

@@ -81,7 +81,7 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
 
 impl Fixture {
     fn pod_query(&self) -> PodQuery {
-        let default = belay_decide::policy::DefaultPolicy::default();
+        let default = belay_api::config::DefaultPolicy::default();
         self.controller
             .shared
             .index

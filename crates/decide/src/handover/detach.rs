@@ -28,7 +28,7 @@ use super::hold_status::{
 use super::last_pod;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{deadlines, min_ready};
+use super::{deadlines, default_policy, min_ready};
 use crate::action::{Action, Detachment};
 use crate::answer::Held;
 use crate::drain::is_unrequested;
@@ -221,7 +221,10 @@ pub(super) fn reconcile<'a>(
         unsupported: workload.supported(settings).err(),
     };
 
-    let limit = if may_detach && reconciler.unsupported.is_none() {
+    let can_detach = may_detach
+        && reconciler.unsupported.is_none()
+        && !default_policy::lacks_surge_capacity(workload, settings);
+    let limit = if can_detach {
         concurrency(workload.deployment, settings)
     } else {
         0
@@ -251,7 +254,9 @@ pub(super) fn reconcile<'a>(
         }
 
         plan.wake(hold.spec.deadline);
-        if free_slots > 0 && reconciler.awaited(hold, victim) == Awaited::Detach {
+        let is_due = reconciler.awaited(hold, victim) == Awaited::Detach
+            && !default_policy::follows_failure(workload, settings, hold.spec.requested_at);
+        if free_slots > 0 && is_due {
             free_slots -= 1;
             plan.add(reconciler.detach(hold, victim));
         } else {

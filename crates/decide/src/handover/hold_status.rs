@@ -14,13 +14,13 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::plan::{Input, Plan};
-use super::proactive;
 use super::progress::later;
+use super::{proactive, startup};
 use crate::action::{Action, Event, Reference};
-use crate::drain;
 use crate::policy::Trigger;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::{DeploymentView, PodView};
+use crate::{drain, history};
 
 /// How long a released hold waits for its workload to become fully available before it is completed anyway. The held
 /// pod is gone by then, and recovery is up to the Deployment.
@@ -253,8 +253,8 @@ pub(super) fn complete(
     }]
 }
 
-/// Deletes a completed hold after the history TTL. The hold is kept while its pod's drain continues, because it records
-/// the release.
+/// Archives or deletes a completed hold when that is due. The hold is kept while its pod's drain continues, because it
+/// records the release, and while the default policy needs it to estimate a startup.
 pub(super) fn delete_after_ttl(
     input: &Input<'_>,
     hold: &HoldView,
@@ -264,17 +264,19 @@ pub(super) fn delete_after_ttl(
     if victim.is_some() && !is_drain_over(input, hold, plan) {
         return Vec::new();
     }
-
-    let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
-    let delete_at = later(completed_at, input.rules.history_ttl);
-    if input.now < delete_at {
-        plan.wake(delete_at);
+    if let Some((workload, settings)) = input.protected_workload()
+        && settings.is_default_policy()
+        && startup::depends_on(workload, hold)
+    {
         return Vec::new();
     }
 
-    vec![Action::DeleteHold {
-        hold: hold.object(),
-    }]
+    let (due_at, write) = history::next_write(hold, victim.is_some(), input.rules.history_ttl);
+    if input.now < due_at {
+        plan.wake(due_at);
+        return Vec::new();
+    }
+    vec![write]
 }
 
 /// Returns an Event on the workload that refers to the held pod.

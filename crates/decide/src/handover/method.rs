@@ -123,7 +123,7 @@ pub(super) fn fall_back(
     settings: &Settings,
     plan: &Plan,
 ) -> Option<Plan> {
-    if !settings.is_auto || has_fallen_back(settings) || workload.has_detached_pod() {
+    if !settings.may_fall_back() || has_fallen_back(settings) || workload.has_detached_pod() {
         return None;
     }
     let has_protected_pod = input.holds.iter().any(|(hold, victim)| {

@@ -7,10 +7,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::Workload;
 use super::live::LivePod;
 use crate::action::Action;
-use crate::drain;
 use crate::policy::{Protection, Settings};
 use crate::view::hold::{HoldStatus, HoldView, HoldWait, Phase};
 use crate::view::{PodView, STALL_WAIT};
+use crate::{drain, history};
 
 /// The input of one reconcile.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub struct HandoverRules {
 impl Default for HandoverRules {
     fn default() -> Self {
         Self {
-            history_ttl: SignedDuration::from_hours(1),
+            history_ttl: history::CACHED_FOR,
             abandon_after: drain::DEFAULT_ABANDON_AFTER,
             // Cluster Autoscaler sets and clears its soft taint in each of its loops, every ten seconds.
             signal_stability: SignedDuration::from_secs(30),
@@ -136,12 +136,12 @@ pub struct Outlook {
     pub is_pulling_image: bool,
     /// A PodDisruptionBudget denies the held pod's eviction, and would without the surge replicas.
     pub budget_denies: bool,
-    /// Since when another pod that was evicted from the held pod's node has been unschedulable.
+    /// Since when a pod of another workload, which was evicted in a current drain, has been unschedulable.
     pub stranded_since: Option<Timestamp>,
 }
 
 impl Outlook {
-    /// Returns whether the hold harms a pod that may need its node back.
+    /// Returns whether the hold harms a pod that may need a drained node back.
     pub(super) fn is_neighbor_stranded(self, now: Timestamp) -> bool {
         self.stranded_since
             .is_some_and(|since| now.duration_since(since) >= STALL_WAIT)

@@ -23,7 +23,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::do_not_disrupt::active_other_end;
 use super::plan::{Input, Plan};
 use super::progress::later;
-use super::{Situation, Workload, situation};
+use super::{Situation, Workload, default_policy, situation};
 use crate::action::{Action, Event, Reference};
 use crate::answer::format_time;
 use crate::drain::is_unrequested;
@@ -123,6 +123,7 @@ fn plan_proactive_holds(
         if (has_failed_attempt && node_deadline.is_none())
             || !needs_handover(input, workload, pod, settings.mode)
             || has_replacement_landed_on(input, node, pod)
+            || default_policy::exemption(workload, settings, pod, input.now).is_some()
         {
             continue;
         }

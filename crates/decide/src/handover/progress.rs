@@ -5,9 +5,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::awaited::Awaited;
-use super::min_ready;
 use super::plan::Outlook;
 use super::situation::Workload;
+use super::{default_policy, min_ready, startup};
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Settings};
 use crate::view::{Gate, PodPhase, PodView, STALL_WAIT, Starting};
 
@@ -19,9 +19,14 @@ pub const REJECTED_WAIT: SignedDuration = SignedDuration::from_secs(25);
 /// Karpenter and Cluster Autoscaler both look for such pods within 10 seconds.
 const AUTOSCALER_WAIT: SignedDuration = SignedDuration::from_secs(30);
 
-/// Returns how long a handover can stand still.
-pub fn stall_wait(is_unschedulable: bool, is_last_pod: bool) -> SignedDuration {
-    if is_unschedulable && !is_last_pod {
+/// How long a handover of the default policy can stand still while it prolongs the outage of a stranded pod.
+const STRANDED_WAIT: SignedDuration = SignedDuration::from_secs(15);
+
+/// Returns how long a handover can stand still. `yields` is whether it must progress, and another pod is stranded.
+pub fn stall_wait(is_unschedulable: bool, is_last_pod: bool, yields: bool) -> SignedDuration {
+    if yields {
+        STRANDED_WAIT
+    } else if is_unschedulable && !is_last_pod {
         AUTOSCALER_WAIT
     } else {
         STALL_WAIT
@@ -50,7 +55,7 @@ pub(super) fn later(time: Timestamp, duration: SignedDuration) -> Timestamp {
 impl Handover<'_> {
     /// Returns until when the handover makes progress if nothing changes.
     pub(super) fn progresses_until(&self, outlook: Outlook, now: Timestamp) -> Timestamp {
-        let initial_wait_ends = later(self.requested_at, self.stall_wait());
+        let initial_wait_ends = later(self.requested_at, self.stall_wait(outlook));
 
         // All pods count, because a hold can wait for a rollout, or for the handover of another pod.
         self.workload
@@ -61,9 +66,21 @@ impl Handover<'_> {
             .fold(initial_wait_ends, Timestamp::max)
     }
 
-    fn stall_wait(&self) -> SignedDuration {
+    pub(super) fn must_progress(&self) -> bool {
+        default_policy::must_progress(self.workload, self.settings, self.victim)
+    }
+
+    fn stall_wait(&self, outlook: Outlook) -> SignedDuration {
         let is_unschedulable = self.awaited.pod().is_some_and(|pod| pod.unschedulable);
-        stall_wait(is_unschedulable, self.is_last_pod)
+        stall_wait(is_unschedulable, self.is_last_pod, self.yields(outlook))
+    }
+
+    /// Returns whether the hold must progress, and delays the return of a node that a stranded pod may need.
+    fn yields(&self, outlook: Outlook) -> bool {
+        let node = self.victim.node.as_deref();
+        let removal = node.and_then(|node| self.workload.node_removals.get(node));
+        let can_return = removal.is_some_and(|removal| removal.can_return());
+        self.must_progress() && can_return && outlook.stranded_since.is_some()
     }
 
     /// Returns whether the scheduler has rejected the replacement pod, or a scheduling gate holds it.
@@ -74,9 +91,11 @@ impl Handover<'_> {
     }
 
     /// Returns the time by which Belay, an autoscaler or a Kubernetes controller must have taken the next step, or
-    /// `None` if the replacement pod exists.
+    /// `None` if the replacement pod exists or no step follows.
     fn step_progresses_until(&self) -> Option<Timestamp> {
-        if self.awaited.pod().is_some() {
+        let is_given_up = self.awaited == Awaited::Detach
+            && default_policy::follows_failure(self.workload, self.settings, self.requested_at);
+        if self.awaited.pod().is_some() || is_given_up {
             return None;
         }
 
@@ -98,7 +117,7 @@ impl Handover<'_> {
         let ready_seconds = min_ready::required_seconds(self.workload.deployment);
         if let Some(available_at) = pod.available_at(ready_seconds) {
             // A pod that becomes available is followed by the next pod of a rollout, or by the next pod's turn.
-            return later(available_at, self.stall_wait());
+            return later(available_at, self.stall_wait(outlook));
         }
 
         let starting = starting(pod);
@@ -108,19 +127,32 @@ impl Handover<'_> {
             if expects_node {
                 return Timestamp::MAX;
             }
-            return later(self.unscheduled_since(pod), self.stall_wait());
+            return later(self.unscheduled_since(pod), self.stall_wait(outlook));
         }
 
-        // The init container may be waiting for the stranded pod, which is waiting for this node.
-        let may_deadlock = starting.init_container.is_some() && outlook.is_neighbor_stranded(now);
+        // The init container or the readiness probe may be waiting for the stranded pod, which is waiting for this node.
+        let may_wait_for_neighbor = starting.init_container.is_some() || self.yields(outlook);
+        let may_deadlock = may_wait_for_neighbor && outlook.is_neighbor_stranded(now);
         if may_deadlock || starting.is_failing {
-            return later(starting.since, STALL_WAIT);
+            return later(starting.since, self.scheduled_stall_wait(outlook));
         }
         if pod.phase == PodPhase::Pending && outlook.is_pulling_image {
             return Timestamp::MAX;
         }
 
+        if self.must_progress() {
+            let expected = startup::expected(self.workload, self.victim, now);
+            return later(
+                starting.since,
+                expected.max(self.scheduled_stall_wait(outlook)),
+            );
+        }
         self.startup_deadline(pod, &starting)
+    }
+
+    /// Returns how long a pod that has a node can stand still.
+    fn scheduled_stall_wait(&self, outlook: Outlook) -> SignedDuration {
+        stall_wait(false, self.is_last_pod, self.yields(outlook))
     }
 
     /// Returns by when a scheduled pod that shows no problem must be ready.

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use super::plan::{Input, Plan};
 use super::{
     backoff, churn, deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive,
-    restart, revisions, scale, wait,
+    restart, revisions, scale, unneeded, wait,
 };
 use crate::action::Action;
 use crate::policy::{Mode, Protection};
@@ -65,7 +65,8 @@ fn plan_writes(input: &Input<'_>, original: &Input<'_>) -> Plan {
         return plan;
     }
     if let Some((workload, settings)) = input.protected_workload()
-        && churn::skip_repeated_handovers(input, workload, settings, &mut plan).is_break()
+        && (unneeded::release_holds(input, workload, settings, &mut plan).is_break()
+            || churn::skip_repeated_handovers(input, workload, settings, &mut plan).is_break())
     {
         return plan;
     }

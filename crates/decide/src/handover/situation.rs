@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::node_removal::{self, NodeRemoval};
-use crate::policy::{self, Settings, Unsupported};
+use crate::policy::{self, BudgetEffect, Settings, Unsupported};
 use crate::view::hold::HoldSpec;
 use crate::view::{
     AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup,
@@ -52,6 +52,9 @@ pub struct Workload<'a> {
     pub unreachable_nodes: BTreeSet<&'a str>,
     /// A PersistentVolumeClaim of its pods that only one node can mount.
     pub exclusive_claim: Option<&'a str>,
+    pub budget: BudgetEffect,
+    /// When the latest of its cached holds failed.
+    pub last_failure_at: Option<Timestamp>,
 }
 
 /// The state of a workload relative to one held pod.
@@ -137,7 +140,8 @@ impl<'a> Workload<'a> {
             settings,
             self.autoscaler,
             self.exclusive_claim,
-        )
+        )?;
+        self.budget.check(settings)
     }
 
     /// Returns the pods that are neither terminating nor finished.

@@ -7,41 +7,41 @@ use jiff::Timestamp;
 use super::plan::{HandoverRules, Input, Plan};
 use super::situation::Workload;
 use super::{detach, marks, method};
-use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
+use crate::policy::{self, Consent, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
 };
-use crate::view::{DeploymentView, PodView, Spread, Strategy};
+use crate::view::{DeploymentView, PodView};
 
 /// Why a workload is not handed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skip {
     OptedOut,
-    /// The workload's owner did not opt in, and its strategy shows that it must not have an additional pod.
-    NoSurge,
-    RequiredSpread,
     Unsupported(Unsupported),
 }
 
 impl fmt::Display for Skip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OptedOut => write!(f, "its annotation {} is Off", policy::HANDOVER_ANNOTATION),
-            Self::NoSurge => {
-                f.write_str("its strategy, Recreate or maxSurge: 0, allows no additional pod")
-            }
-            Self::RequiredSpread => {
-                f.write_str("its required topology spread would count the old pod")
-            }
+            Self::OptedOut => write!(
+                f,
+                "its annotation {} is Off or invalid",
+                policy::HANDOVER_ANNOTATION
+            ),
             Self::Unsupported(why) => f.write_str(&why.advice()),
         }
     }
 }
 
 pub fn settings(deployment: &DeploymentView) -> Settings {
+    let consent = if policy::is_opted_in(deployment.handover.as_deref()) {
+        Consent::Owner
+    } else {
+        Consent::Group
+    };
     Settings {
         mode: Mode::Detach,
-        is_blanket: !policy::is_opted_in(deployment.handover.as_deref()),
+        consent,
         ..Settings::default()
     }
 }
@@ -72,23 +72,12 @@ pub fn check_ongoing(workload: &Workload<'_>) -> Result<(), Skip> {
 
 /// Checks the conditions that `belay drain` has in addition to those of the controller.
 pub fn check_spec(deployment: &DeploymentView) -> Result<(), Skip> {
+    // An invalid value, such as `false`, can be a mistyped opt-out.
     let annotation = deployment.handover.as_deref();
-    if policy::is_opted_out(annotation) {
+    if annotation.is_some() && !policy::is_opted_in(annotation) {
         return Err(Skip::OptedOut);
     }
-
-    let allows_extra_pod = matches!(
-        deployment.strategy,
-        Strategy::RollingUpdate { max_surge, .. } if policy::allows_detach(annotation) || !max_surge.is_zero()
-    );
-    if !allows_extra_pod {
-        return Err(Skip::NoSurge);
-    }
-
-    if deployment.template.spread == Some(Spread::Required) && deployment.replicas > 1 {
-        return Err(Skip::RequiredSpread);
-    }
-    Ok(())
+    policy::check_unassisted_detach(deployment).map_err(Skip::Unsupported)
 }
 
 /// Returns a new hold. It has no deadline, because `belay drain` applies its own `--timeout`.

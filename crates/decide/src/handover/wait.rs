@@ -34,6 +34,8 @@ pub struct Evidence {
     pub is_rejected: bool,
     /// The replacement, or a handover ahead of this one, makes progress.
     pub makes_progress: bool,
+    /// The default policy keeps not even a last pod without progress.
+    pub must_progress: bool,
     /// A PodDisruptionBudget would deny the eviction even without the handover.
     pub budget_denies: bool,
     /// The workload has no other available pod that is not released.
@@ -42,7 +44,7 @@ pub struct Evidence {
     pub has_autoscaler: bool,
     /// The pod's node terminates without waiting for its pods.
     pub has_node_deadline: bool,
-    /// Another pod that was evicted from the node has been unschedulable for [`STALL_WAIT`].
+    /// Another pod that was evicted in a current drain has been unschedulable for [`STALL_WAIT`].
     pub is_neighbor_stranded: bool,
     /// The scheduler has rejected the replacement, or a scheduling gate holds it.
     pub is_unschedulable: bool,
@@ -84,6 +86,9 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     if evidence.budget_denies {
         return Some(WaitReason::Budget);
     }
+    if evidence.must_progress {
+        return None;
+    }
 
     let can_start = !evidence.is_unschedulable
         || evidence.expects_capacity
@@ -116,6 +121,7 @@ impl Handover<'_> {
             policy_waits: self.settings.on_blocked == OnBlocked::Wait,
             is_rejected: false,
             makes_progress: now < self.progresses_until(outlook, now) && !is_restart_denied,
+            must_progress: self.must_progress(),
             budget_denies: outlook.budget_denies,
             is_last_pod: self.is_last_pod,
             has_autoscaler: removal.is_some_and(|removal| removal.is_by_autoscaler()),
@@ -361,9 +367,11 @@ fn describe_stall(evidence: Evidence) -> &'static str {
         "the handover made no progress, because the workload's own pod anti-affinity excludes every node; to wait anyway, set onBlocked: Wait"
     } else if !evidence.is_last_pod {
         "the handover made no progress, and other pods are available"
+    } else if evidence.must_progress {
+        "the handover made no progress, and the default policy does not wait for that; to wait anyway, annotate the Deployment with belay.dev/handover: Auto"
     } else if !evidence.harms_neighbor() {
         "the handover made no progress, and the replacement pod is not expected to be scheduled; to wait anyway, set onBlocked: Wait"
     } else {
-        "the handover made no progress, and a pod that was evicted from the same node is unschedulable"
+        "the handover made no progress, and a pod that was evicted in a current drain is unschedulable"
     }
 }

@@ -13,7 +13,8 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Facts, Request, Rules, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
 use crate::drain::Moment;
-use crate::policy::{self, Protection};
+use crate::handover::default_policy;
+use crate::policy::{self, BudgetEffect, Protection};
 use crate::view::{PodPhase, PodView};
 
 /// How long a webhook replica holds a pod whose cached state is stale. A watch reconnects within seconds of an outage.
@@ -60,22 +61,44 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
 
 /// Returns whether the cache shows a running pod that has no hold, and that no handover protects. A newer policy or
 /// spec could protect it.
-pub fn needs_policy(request: &Request<'_>, facts: &Facts<'_>) -> bool {
+pub fn needs_policy(request: &Request<'_>, facts: &Facts<'_>, now: Timestamp) -> bool {
     let is_running = facts.victim.is_some_and(|pod| {
         matches!(
             needs_no_protection(request, pod),
             None | Some(Allowed::NotReady)
         )
     });
-    facts.hold.is_none() && is_running && supported_protection(facts).is_none()
+    facts.hold.is_none() && is_running && supported_protection(facts, now).is_none()
 }
 
-/// Returns the workload's protection if a handover can work with it.
-fn supported_protection<'a>(facts: &Facts<'a>) -> Option<&'a Protection> {
+/// Returns the pod if the default policy protects it, and the cache shows no removal signal on its node. kubectl evicts
+/// right after it cordons, so the cache can be behind.
+pub fn pod_without_signal<'a>(
+    request: &Request<'_>,
+    facts: &Facts<'a>,
+    now: Timestamp,
+) -> Option<&'a PodView> {
+    let pod = facts.victim?;
     let workload = facts.workload?;
-    facts
-        .protection
-        .filter(|protection| workload.supported(&protection.settings).is_ok())
+    let settings = &facts.protection?.settings;
+
+    let lacks_signal =
+        default_policy::exemption(workload, settings, pod, now) == Some(Allowed::NoRemovalSignal);
+    let could_be_held = !request.dry_run
+        && needs_no_protection(request, pod).is_none()
+        && workload.supported(settings).is_ok()
+        && workload.budget != BudgetEffect::KeepsLastPod;
+    (lacks_signal && could_be_held).then_some(pod)
+}
+
+/// Returns the workload's protection if a handover can work with it, and the default policy does not exempt the pod.
+fn supported_protection<'a>(facts: &Facts<'a>, now: Timestamp) -> Option<&'a Protection> {
+    let workload = facts.workload?;
+    let protection = facts.protection?;
+    let settings = &protection.settings;
+
+    let is_exempt = default_policy::exemption(workload, settings, facts.victim?, now).is_some();
+    (workload.supported(settings).is_ok() && !is_exempt).then_some(protection)
 }
 
 /// Returns the cached pod as if it had become ready, for use when the live read fails. Returns `None` unless a handover
@@ -88,7 +111,7 @@ pub fn assume_ready(
     now: Timestamp,
 ) -> Option<PodView> {
     let pod = facts.victim.filter(|pod| pod.is_active())?;
-    let is_protected = supported_protection(facts).is_some_and(|protection| {
+    let is_protected = supported_protection(facts, now).is_some_and(|protection| {
         !policy::evictor_matches(&protection.settings.ignore_evictors, request.evictor)
     });
     if !is_protected && !is_policy_unseen {

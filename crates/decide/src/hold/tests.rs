@@ -116,6 +116,7 @@ impl Case {
                 hold: self.scene.holds.first(),
                 opt_in_error: None,
                 controller_is_stopped: self.controller_is_stopped,
+                assumes_drain: false,
             },
             self.memory.as_ref(),
             self.moment(),

@@ -128,6 +128,7 @@ fn cause_of_removal(
 
     let should_have_been_held = removal.is_eviction
         && !may_be_exempt(removal, facts, rules)
+        && !is_optional(removal, facts)
         && (hold.is_some() || needed_hold(removal, facts, rules));
     should_have_been_held.then(|| cause_of_allowed_eviction(removal))
 }
@@ -155,6 +156,19 @@ fn may_be_exempt(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> bool
         .is_some_and(|protection| !protection.settings.ignore_evictors.is_empty());
     let may_be_restarter = rules.ignore_restarters && !removal.is_node_drained;
     !rules.ignore_evictors.is_empty() || policy_ignores_evictors || may_be_restarter
+}
+
+/// Returns whether the default policy can have allowed the eviction. The other pods' nodes may have been cordoned since.
+fn is_optional(removal: &PodRemoval, facts: &Facts<'_>) -> bool {
+    let (Some(workload), Some(protection)) = (facts.workload, facts.protection) else {
+        return false;
+    };
+
+    let was_ready = |pod: &PodView| pod.ready_since.is_some_and(|at| at <= removal.at);
+    let had_other_pod = workload
+        .active_pods()
+        .any(|pod| pod.node != removal.pod.node && was_ready(pod));
+    protection.settings.is_default_policy() && (!removal.is_node_drained || had_other_pod)
 }
 
 /// Returns whether the webhook would have held a pod that has no hold, if there had been time.

@@ -8,10 +8,13 @@ use crate::testing::hold;
 fn avoided(phase: Phase, being_removed: &[&str]) -> Vec<String> {
     let mut hold = hold("web-old-1", "old");
     hold.status.phase = phase;
-    nodes_to_avoid(&HandoverState {
-        holds: &[&hold],
-        leaving_nodes: &being_removed.iter().copied().collect(),
-    })
+    nodes_to_avoid(
+        &HandoverState {
+            holds: &[&hold],
+            leaving_nodes: &being_removed.iter().copied().collect(),
+        },
+        |_| false,
+    )
 }
 
 /// Returns the patch as the API server would parse it.
@@ -190,10 +193,27 @@ fn node_names_that_are_not_valid_label_values_are_omitted() {
     let mut hold = hold("web-old-1", "old");
     hold.spec.victim_node = too_long;
     assert_eq!(
-        nodes_to_avoid(&HandoverState {
-            holds: &[&hold],
-            leaving_nodes: &BTreeSet::from(["node-7"])
-        }),
+        nodes_to_avoid(
+            &HandoverState {
+                holds: &[&hold],
+                leaving_nodes: &BTreeSet::from(["node-7"])
+            },
+            |_| false
+        ),
         ["node-7"]
     );
+}
+
+#[test]
+fn node_that_already_excludes_the_pod_is_omitted() {
+    let hold = hold("web-old-1", "old");
+    let state = HandoverState {
+        holds: &[&hold],
+        leaving_nodes: &BTreeSet::from(["node-1", "node-2", "node-3"]),
+    };
+    assert_eq!(
+        nodes_to_avoid(&state, |node| node == "node-2"),
+        ["node-1", "node-3"]
+    );
+    assert!(nodes_to_avoid(&state, |node| node == "node-1").is_empty());
 }

@@ -23,6 +23,20 @@ pub const DEFAULT_SURGE_REPLICAS: i32 = 1;
 /// The default `maxDetachedPods`. It covers the pods that a workload usually has on one node.
 pub const DEFAULT_MAX_DETACHED_PODS: i32 = 10;
 
+/// The default `preStopSeconds`. In measurements, proxies stopped sending requests to a deleted pod within 3 seconds.
+pub const DEFAULT_PRE_STOP_SECONDS: u32 = 5;
+
+/// Who requested a workload's handovers. The less its owner knows of them, the less they may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consent {
+    /// The workload's own annotation, or a policy's `targetRef`.
+    Owner,
+    /// A policy's `selector`, or the user of `belay drain`.
+    Group,
+    /// The default policy. See [`crate::handover::default_policy`].
+    Default,
+}
+
 /// The handover settings of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -51,9 +65,9 @@ pub struct Settings {
     pub ignore_evictors: Vec<String>,
     /// The methods that the Helm values disable. No policy can override this.
     pub disabled: Vec<Mode>,
-    /// Neither the workload's own annotation nor a policy's `targetRef` requests the handover, so the workload's owner
-    /// may not know of it.
-    pub is_blanket: bool,
+    /// `preStopSeconds`: the sleep that new pods get. 0 disables it.
+    pub pre_stop_seconds: u32,
+    pub consent: Consent,
 }
 
 impl Default for Settings {
@@ -71,7 +85,8 @@ impl Default for Settings {
             field_manager: None,
             ignore_evictors: Vec::new(),
             disabled: Vec::new(),
-            is_blanket: false,
+            pre_stop_seconds: DEFAULT_PRE_STOP_SECONDS,
+            consent: Consent::Owner,
         }
     }
 }
@@ -85,6 +100,17 @@ impl Settings {
     /// Returns whether the controller has permission to evict held pods. The chart grants it with Detach.
     pub fn can_evict_pods(&self) -> bool {
         !self.disabled.contains(&Mode::Detach)
+    }
+
+    /// Returns whether the default policy protects the workload.
+    pub fn is_default_policy(&self) -> bool {
+        self.consent == Consent::Default
+    }
+
+    /// Returns whether a second method follows a rejected or reverted write. The default policy does not write to a
+    /// Deployment instead of its pod.
+    pub fn may_fall_back(&self) -> bool {
+        self.is_auto && !self.is_default_policy()
     }
 
     /// Returns why the method was chosen, as the value of an EvictionHold's `status.methodReason`.

@@ -1,9 +1,10 @@
 //! Checks whether a handover method can work for a workload.
 
-use super::settings::{OnBlocked, Settings};
+use super::allows_detach;
+use super::settings::{Consent, OnBlocked, Settings};
 use super::unsupported::Unsupported;
 use crate::view::hold::Mode;
-use crate::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
+use crate::view::{AutoscalerView, DeploymentView, Spread, Strategy, WorkloadKind};
 
 /// Checks whether a Deployment can be handed over in the configured mode. The check uses the current state, because
 /// replicas, pause, strategy and autoscaler can change after a policy is created. `exclusive_claim` is a
@@ -17,13 +18,18 @@ pub fn supported(
     if deployment.replicas == 0 {
         return Err(Unsupported::ZeroReplicas);
     }
+    match settings.consent {
+        Consent::Default => check_unassisted_detach(deployment)?,
+        Consent::Group if settings.is_auto => check_extra_pod(deployment)?,
+        Consent::Group | Consent::Owner => {}
+    }
     check_method_allowed(deployment, settings)?;
 
     // With Recreate, the old pod terminates first, and the hold only ensures that two copies never run.
     let runs_alongside = deployment.strategy != Strategy::Recreate;
     if runs_alongside {
         check_other_node_possible(deployment, settings, exclusive_claim)?;
-        if settings.is_blanket {
+        if settings.consent != Consent::Owner {
             check_second_copy(deployment)?;
         }
     }
@@ -34,6 +40,28 @@ pub fn supported(
         _ if deployment.has_failed_rollout => Err(Unsupported::RolloutFailed),
         Mode::Restart => supports_restart(deployment, autoscaler),
         Mode::Scale => supports_scale(deployment, autoscaler),
+    }
+}
+
+/// Checks the conditions under which `belay drain` and the default policy detach a pod. Neither relies on a change to the
+/// replacement pod.
+pub fn check_unassisted_detach(deployment: &DeploymentView) -> Result<(), Unsupported> {
+    check_extra_pod(deployment)?;
+    if deployment.template.spread == Some(Spread::Required) && deployment.replicas > 1 {
+        return Err(Unsupported::RequiredSpread);
+    }
+    Ok(())
+}
+
+/// Checks that the workload's rollouts run an additional pod, or that its annotation allows one.
+pub fn check_extra_pod(deployment: &DeploymentView) -> Result<(), Unsupported> {
+    match deployment.strategy {
+        Strategy::RollingUpdate { max_surge, .. }
+            if !max_surge.is_zero() || allows_detach(deployment.handover.as_deref()) =>
+        {
+            Ok(())
+        }
+        _ => Err(Unsupported::NoSurge),
     }
 }
 

@@ -1,13 +1,13 @@
 use super::*;
 use crate::testing::{START, deployment};
 use crate::view::surge::{self, SurgeRecord};
-use crate::view::{IntOrPercent, ObjectRef, ScalerKind, Strategy};
+use crate::view::{IntOrPercent, ObjectRef, ScalerKind, Strategy, WorkloadKind};
 
 type Case<'a> = (
     &'a str,
     Option<&'a str>,
     &'a [&'a PolicyView],
-    &'a DefaultPolicy,
+    bool,
     Option<Source>,
 );
 
@@ -30,84 +30,68 @@ fn policy(name: &str, created: i64, by_name: bool) -> PolicyView {
 
 #[test]
 fn most_specific_source_takes_precedence() {
-    let covering = DefaultPolicy {
-        enabled: true,
-        namespaces: vec!["shop".into()],
-        settings: Settings::default(),
-    };
-    let elsewhere = DefaultPolicy {
-        namespaces: vec!["bank".into()],
-        ..covering.clone()
-    };
-    let everywhere = DefaultPolicy {
-        namespaces: vec!["*".into()],
-        ..covering.clone()
-    };
-    let off = DefaultPolicy {
-        enabled: false,
-        ..covering.clone()
-    };
+    let (covered, uncovered) = (true, false);
     let one = policy("one", 1, true);
     let table: &[Case<'_>] = &[
-        ("no source", None, &[], &off, None),
+        ("no source", None, &[], uncovered, None),
         (
             "a policy",
             None,
             &[&one],
-            &off,
+            uncovered,
             Some(Source::Policy("one".into())),
         ),
         (
             "a policy before the default",
             None,
             &[&one],
-            &covering,
+            covered,
             Some(Source::Policy("one".into())),
         ),
-        ("Off beats a policy", Some("Off"), &[&one], &covering, None),
-        ("Off beats the default", Some("off"), &[], &covering, None),
+        ("Off beats a policy", Some("Off"), &[&one], covered, None),
+        ("Off beats the default", Some("off"), &[], covered, None),
         (
             "the annotation alone opts in",
             Some("Restart"),
             &[],
-            &off,
+            uncovered,
             Some(Source::Annotation),
         ),
         (
             "an unknown value opts nothing in",
             Some("yes"),
             &[],
-            &off,
+            uncovered,
             None,
         ),
         (
             "an unknown value opts nothing out",
             Some("yes"),
             &[&one],
-            &off,
+            uncovered,
             Some(Source::Policy("one".into())),
         ),
         (
             "the default in its namespace",
             None,
             &[],
-            &covering,
+            covered,
             Some(Source::Default),
         ),
-        ("the default elsewhere", None, &[], &elsewhere, None),
+        ("the default elsewhere", None, &[], uncovered, None),
         (
-            "the default everywhere",
-            None,
+            "an unknown value can be a mistyped opt-out",
+            Some("false"),
             &[],
-            &everywhere,
-            Some(Source::Default),
+            covered,
+            None,
         ),
     ];
-    for (name, annotation, policies, default, expected) in table {
+    for (name, annotation, policies, is_covered, expected) in table {
         let mut target = deployment("shop", "web");
         target.handover = annotation.map(str::to_owned);
-        let source =
-            protection(&target, policies, default, None).map(|protection| protection.source);
+        let source = protection(&target, policies, &Settings::default(), *is_covered, None)
+            .map(|protection| protection.source);
         assert_eq!(source, *expected, "{name}");
     }
 }
@@ -120,11 +104,7 @@ fn second_copy_of_a_pod_with_data_needs_its_owner() {
         policies: &'a [&'a PolicyView],
         is_given: bool,
     }
-    let default = DefaultPolicy {
-        enabled: true,
-        namespaces: vec!["*".into()],
-        settings: Settings::default(),
-    };
+    let default = Settings::default();
     let selector = policy("selector", 1, false);
     let target_ref = policy("target", 1, true);
     let consents = [
@@ -171,7 +151,7 @@ fn second_copy_of_a_pod_with_data_needs_its_owner() {
     ] {
         for consent in &consents {
             target.handover = consent.annotation.map(str::to_owned);
-            let protection = protection(&target, consent.policies, &default, None).unwrap();
+            let protection = protection(&target, consent.policies, &default, true, None).unwrap();
             let refusal = supported(&target, &protection.settings, None, None).err();
             let expected = (!consent.is_given).then_some(reason);
             assert_eq!(refusal, expected, "{}", consent.name);
@@ -422,32 +402,28 @@ fn evictors_match_exactly_or_by_prefix() {
 
 #[test]
 fn auto_selects_the_mode_from_the_replica_count() {
-    let auto = DefaultPolicy {
-        enabled: true,
-        namespaces: vec!["*".into()],
-        settings: Settings {
-            is_auto: true,
-            ..Settings::default()
-        },
+    let auto = Settings {
+        is_auto: true,
+        ..Settings::default()
     };
     let table = [
         (
             Some("auto"),
-            &DefaultPolicy::default(),
+            &Settings::default(),
             1,
             WorkloadKind::Deployment,
             Mode::Detach,
         ),
         (
             Some("Auto"),
-            &DefaultPolicy::default(),
+            &Settings::default(),
             2,
             WorkloadKind::Deployment,
             Mode::Detach,
         ),
         (
             Some("Auto"),
-            &DefaultPolicy::default(),
+            &Settings::default(),
             1,
             WorkloadKind::Rollout,
             Mode::Scale,
@@ -469,8 +445,8 @@ fn auto_selects_the_mode_from_the_replica_count() {
             replicas,
             ..deployment("shop", "web")
         };
-        let mode =
-            protection(&workload, &[], default, None).map(|protection| protection.settings.mode);
+        let mode = protection(&workload, &[], default, true, None)
+            .map(|protection| protection.settings.mode);
         assert_eq!(mode, Some(expected), "{annotation:?} {replicas} {kind:?}");
     }
 }
@@ -579,14 +555,13 @@ fn auto_detaches_unless_that_is_disabled_or_cannot_work() {
             ..deployment("shop", "web")
         };
         change(&mut workload);
-        let default = DefaultPolicy {
-            settings: Settings {
-                disabled: disabled.to_vec(),
-                ..Settings::default()
-            },
-            ..DefaultPolicy::default()
+        let default = Settings {
+            disabled: disabled.to_vec(),
+            ..Settings::default()
         };
-        let settings = protection(&workload, &[], &default, None).unwrap().settings;
+        let settings = protection(&workload, &[], &default, false, None)
+            .unwrap()
+            .settings;
         assert_eq!(
             (settings.mode, settings.method_reason()),
             (mode, reason),

@@ -54,6 +54,17 @@ pub enum Unsupported {
     /// The only pod can write to a claim, a network volume or a `hostPath` volume, and a second copy can corrupt that
     /// data. Mount the volume read-only. If two copies can run together, opt in as for `DataStore`.
     WritableVolume,
+    /// The strategy is `Recreate` or has `maxSurge: 0`, so the workload never runs an additional pod. If it can, raise
+    /// `maxSurge`.
+    NoSurge,
+    /// The workload has several replicas and a required topology spread constraint, which would count the old pod. Use a
+    /// PodDisruptionBudget, or opt in as for `DataStore`.
+    RequiredSpread,
+    /// A PodDisruptionBudget has `maxUnavailable: 0`, which the default policy does not open. To allow handovers, use
+    /// `minAvailable`, or opt in as for `DataStore`.
+    ZeroBudget,
+    /// Belay cannot read the PodDisruptionBudgets, which the default policy needs. Grant `list` and `watch` on them.
+    BudgetsUnknown,
 }
 
 const CONSENT: &str = "accept the restart, unless the application supports two concurrent copies and can have belay.dev/handover: Auto";
@@ -64,7 +75,11 @@ impl Unsupported {
     pub fn ends_holds(self) -> bool {
         matches!(
             self,
-            Self::ZeroReplicas | Self::RestartDisabled | Self::ScaleDisabled | Self::DetachDisabled
+            Self::ZeroReplicas
+                | Self::RestartDisabled
+                | Self::ScaleDisabled
+                | Self::DetachDisabled
+                | Self::ZeroBudget
         )
     }
 
@@ -89,6 +104,10 @@ impl Unsupported {
             Self::SelfAffinity => "SelfAffinity",
             Self::DataStore => "DataStore",
             Self::WritableVolume => "WritableVolume",
+            Self::NoSurge => "NoSurge",
+            Self::RequiredSpread => "RequiredSpread",
+            Self::ZeroBudget => "ZeroBudget",
+            Self::BudgetsUnknown => "BudgetsUnknown",
         }
     }
 
@@ -145,6 +164,14 @@ impl Unsupported {
             Self::WritableVolume => {
                 format!("the only pod has a writable volume, whose data a second copy can corrupt; {CONSENT}")
             }
+            Self::NoSurge => "its strategy, Recreate or maxSurge: 0, allows no additional pod".to_owned(),
+            Self::RequiredSpread => "its required topology spread would count the old pod".to_owned(),
+            Self::ZeroBudget => "its PodDisruptionBudget has maxUnavailable: 0, which the default policy does not open; \
+                 use minAvailable to allow handovers"
+                .to_owned(),
+            Self::BudgetsUnknown => "Belay cannot read the PodDisruptionBudgets; check that it has permission to list \
+                 and watch them"
+                .to_owned(),
             Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no surge pod can be added; \
                  remove its autoscaling.keda.sh/paused or paused-replicas annotation"
                 .to_owned(),

@@ -190,21 +190,17 @@ impl Evidence<'_> {
     }
 }
 
-/// Keeps `Protected` true only if the evidence supports it for every workload. For a workload without a dry-run result,
-/// a stored true condition is the evidence. `no_result` explains why that result can be missing.
-pub fn apply(
+/// Sets a true `Protected` condition to false if a workload has a finding.
+pub fn apply_findings(
     [_, _, protected]: &mut [Condition; 3],
     workloads: &[Evidence<'_>],
     stored: Option<Stored<'_>>,
-    no_result: &str,
 ) {
-    if protected.status != Some(true) {
-        return;
-    }
-
-    if let Some((reason, message)) = workloads
+    let mut findings = workloads
         .iter()
-        .find_map(|workload| workload.finding(stored))
+        .filter_map(|workload| workload.finding(stored));
+    if protected.status == Some(true)
+        && let Some((reason, message)) = findings.next()
     {
         *protected = Condition {
             status: Some(false),
@@ -212,6 +208,20 @@ pub fn apply(
             message,
             ..*protected
         };
+    }
+}
+
+/// Keeps `Protected` true only if the evidence supports it for every workload. For a workload without a dry-run result,
+/// a stored true condition is the evidence. `no_result` explains why that result can be missing.
+pub fn apply(
+    conditions: &mut [Condition; 3],
+    workloads: &[Evidence<'_>],
+    stored: Option<Stored<'_>>,
+    no_result: &str,
+) {
+    apply_findings(conditions, workloads, stored);
+    let [_, _, protected] = conditions;
+    if protected.status != Some(true) {
         return;
     }
 

@@ -17,6 +17,8 @@ fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>
         protection,
         autoscaler: None,
         exclusive_claim: None,
+        budget: BudgetEffect::None,
+        template: deployment.template,
         quota_rejection: None,
         busy_rule: None,
         draining: Vec::new(),
@@ -240,14 +242,8 @@ fn scale_policy_status_describes_the_surge() {
     };
     let (below_maximum, at_maximum) = (autoscaler(9), autoscaler(3));
     let target_for = |deployment, autoscaler| Target {
-        deployment,
-        protection: Some(&by_this_policy),
         autoscaler,
-        exclusive_claim: None,
-        quota_rejection: None,
-        busy_rule: None,
-        draining: Vec::new(),
-        abandon_after: SignedDuration::from_mins(6),
+        ..target(deployment, Some(&by_this_policy))
     };
     let table = [
         (
@@ -351,14 +347,8 @@ fn status_is_stable_while_autoscaler_changes_replicas() {
             None,
             false,
             &[Target {
-                deployment: &web,
-                protection: Some(&by_this_policy),
                 autoscaler: Some(&autoscaler),
-                exclusive_claim: None,
-                quota_rejection: None,
-                busy_rule: None,
-                draining: Vec::new(),
-                abandon_after: SignedDuration::from_mins(6),
+                ..target(&web, Some(&by_this_policy))
             }],
         )
     };

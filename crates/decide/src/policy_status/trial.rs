@@ -37,7 +37,7 @@ pub fn methods(workload: &Workload<'_>, settings: &Settings) -> Vec<Mode> {
     } else {
         Mode::Detach
     };
-    if settings.is_auto && is_supported(fallback) {
+    if settings.may_fall_back() && is_supported(fallback) {
         vec![settings.mode, fallback]
     } else {
         vec![settings.mode]

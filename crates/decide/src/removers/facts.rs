@@ -9,6 +9,7 @@ use jiff::Timestamp;
 
 /// The properties of a pod that the predictions use.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct PodFacts<'a> {
     /// `metadata.namespace`.
     pub namespace: &'a str,
@@ -34,6 +35,8 @@ pub struct PodFacts<'a> {
     pub held: bool,
     /// Whether the hold is for a handover, which deletes the pod without an eviction.
     pub is_handed_over: bool,
+    /// Belay holds the pod only once its node has a removal signal.
+    pub is_held_only_in_drain: bool,
 }
 
 /// A volume stored on the pod's node.

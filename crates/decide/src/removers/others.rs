@@ -17,6 +17,12 @@ use crate::evictors::Evictor;
 const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
 
 pub(super) fn descheduler(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
+    // The descheduler cordons no node.
+    let pod = &PodFacts {
+        held: pod.held && !pod.is_held_only_in_drain,
+        ..*pod
+    };
+
     if let Some(why) = pod.ignored_reason() {
         return Draft::new(Verdict::Ignored, why);
     }

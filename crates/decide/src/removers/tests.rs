@@ -140,6 +140,7 @@ impl Pod {
             started: self.started,
         });
         let facts = PodFacts {
+            is_held_only_in_drain: false,
             namespace: self.namespace,
             labels: &self.labels,
             annotations: &self.annotations,

@@ -263,8 +263,8 @@ pub enum Phase {
 pub enum Outcome {
     /// The replacement pod is available, or a rollout of the Deployment is already replacing the pod.
     HandedOver,
-    /// There was nothing left to wait for: protection was disabled, the workload was scaled to zero, or the busy rule
-    /// no longer holds the pod.
+    /// There was nothing left to wait for: protection was disabled, the workload was scaled to zero, the default policy
+    /// needs no further handover, or the busy rule no longer holds the pod.
     NotNeeded,
     /// The pod was removed before it was replaced or finished its job, for example after it became unready. Or the pod's
     /// workload was deleted.
@@ -371,6 +371,15 @@ impl HoldStatus {
     /// Returns whether the hold is waiting for a write that the API server rejects.
     pub fn is_refused(&self) -> bool {
         self.phase == Phase::Active && self.write_rejected_at.is_some()
+    }
+
+    /// Returns when the hold was released without a replacement pod.
+    pub fn failed_at(&self) -> Option<Timestamp> {
+        if self.outcome?.is_failure() {
+            self.released_at
+        } else {
+            None
+        }
     }
 
     /// Returns the status of an active hold that is waiting for what `message` describes.

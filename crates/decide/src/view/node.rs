@@ -15,6 +15,8 @@ pub struct NodeView {
     pub unschedulable: bool,
     /// Keys of the node's taints, in their original order.
     pub taints: Vec<Box<str>>,
+    /// Keys of the taints with the effect `NoSchedule` or `NoExecute`.
+    pub excluding_taints: Vec<Box<str>>,
     /// Types of the node's true conditions except `Ready`, in their original order.
     pub conditions: Vec<Box<str>>,
     /// The parsed message of the AKS condition `PreemptionScheduled`, if that condition is true.

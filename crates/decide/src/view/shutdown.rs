@@ -12,7 +12,9 @@ pub struct Shutdown {
     pub is_skipped_by_karpenter: bool,
     /// The API server has allowed the pod's eviction (condition `DisruptionTarget`).
     pub is_evicted: bool,
-    /// `spec.terminationGracePeriodSeconds`.
+    /// Belay added a `preStop` sleep when the pod was created.
+    pub has_added_sleep: bool,
+    /// `spec.terminationGracePeriodSeconds`, without that sleep.
     pub grace_seconds: u32,
     /// `metadata.deletionTimestamp`, the end of the grace period, in Unix seconds. 0 unless the pod is terminating.
     pub deletion_second: u32,

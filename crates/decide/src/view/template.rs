@@ -1,5 +1,7 @@
 //! The properties of a pod template that affect a handover.
 
+use super::PodView;
+
 /// The properties of a workload's pod template. All have their default values if the template is unknown, as in a
 /// Rollout that uses `workloadRef`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -7,6 +9,8 @@
 pub struct TemplateView {
     /// A serving container has no `preStop` hook that sleeps, so it can stop serving as soon as the pod is deleted.
     pub lacks_pre_stop_hook: bool,
+    /// A serving container has a `preStop` hook that does not sleep, so Belay cannot add a sleep to it.
+    pub has_hook_without_sleep: bool,
     /// The pod has no readiness probe, startup probe or readiness gate, so it is ready before it can serve.
     pub lacks_readiness_probe: bool,
     /// The pod can run only on one node, which the template specifies by name.
@@ -38,6 +42,20 @@ pub enum Spread {
 }
 
 impl TemplateView {
+    /// Returns the properties of these pods, which differ from their template if Belay added a sleep to all of them.
+    #[must_use]
+    pub fn of_pods<'a>(self, pods: impl IntoIterator<Item = &'a PodView>) -> Self {
+        let mut active = pods.into_iter().filter(|pod| pod.is_active()).peekable();
+        let has_pod = active.peek().is_some();
+        if has_pod && active.all(|pod| pod.shutdown.has_added_sleep) {
+            return Self {
+                lacks_pre_stop_hook: self.has_hook_without_sleep,
+                ..self
+            };
+        }
+        self
+    }
+
     /// Describes the properties that make a handover lose requests, each with its fix. `subject` is the pod or workload.
     pub fn warnings(self, subject: &str) -> Vec<String> {
         let mut warnings = Vec::new();

@@ -1,10 +1,14 @@
 //! What the budgets allow, given the workloads of their pods.
 
 use belay_core::operators::{Operator, Requirement, Role};
+use belay_decide::handover::default_policy::reason_to_allow;
 use belay_decide::order::nodes::Stage;
+use belay_decide::policy::{self, BudgetEffect, BudgetLimit};
+use belay_objects::IntOrText;
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, PodIndex, Scale};
 
 use super::Inventory;
+use crate::facts::HandoverFacts;
 use crate::facts::WorkloadKind;
 
 /// The numbers of a budget's pods in the input.
@@ -160,6 +164,31 @@ impl Inventory<'_> {
     pub(crate) fn allows(&self, budget: BudgetIndex, healthy: u32, is_ready: bool) -> bool {
         self.budget(budget)
             .allows(self.counts(budget), healthy, is_ready)
+    }
+
+    /// Classifies the pod's budgets as the default policy does.
+    pub(crate) fn budget_effect(&self, pod: PodIndex) -> BudgetEffect {
+        let describe = |index: &BudgetIndex| {
+            let spec = &self.budget(*index).object.spec;
+            policy::Budget {
+                limit: BudgetLimit::new(
+                    spec.min_available.as_ref().and_then(IntOrText::parse),
+                    spec.max_unavailable.as_ref().and_then(IntOrText::parse),
+                ),
+                expected_pods: self.counts(*index).map_or(0, |counts| counts.expected),
+            }
+        };
+        let budgets: Vec<_> = self.budgets.of(pod).iter().map(describe).collect();
+        let replicas = self.desired_pods(self.pod(pod).workload);
+        BudgetEffect::of(&budgets, replicas, replicas)
+    }
+
+    /// Returns the handover that can hold the pod, unless the default policy leaves the pod to its budget.
+    pub(crate) fn possible_handover(&self, pod: PodIndex) -> Option<HandoverFacts> {
+        let handover = self.pod(pod).handover?;
+        let is_left_to_budget =
+            handover.is_default_policy && reason_to_allow(self.budget_effect(pod), false).is_some();
+        (!is_left_to_budget).then_some(handover)
     }
 
     /// Returns whether the budget's limit is relative to the replica counts of its controllers.

@@ -31,6 +31,7 @@ impl Run<'_> {
     pub(super) fn start_early_handover(&mut self, pod: PodIndex) {
         if let Some(handover) = self.inventory.pod(pod).handover
             && matches!(self.denied.get(pod), Some(Denial::Protected(_)))
+            && !self.is_exempt_by_default(pod)
         {
             self.start_handover(pod, handover.limit_seconds.into());
         }

@@ -177,7 +177,8 @@ impl<'a> Run<'a> {
 
         let replica = self.replica(pod);
         // The verdict for the original pod does not apply to a replacement that is still starting.
-        let handover = if replica.is_original() || replica.is_ready {
+        let is_serving = replica.is_original() || replica.is_ready;
+        let handover = if is_serving && !self.is_exempt_by_default(pod) {
             self.inventory.pod(pod).handover
         } else {
             None

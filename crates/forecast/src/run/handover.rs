@@ -99,6 +99,11 @@ impl Run<'_> {
         let Stage::Bound(origin) = self.replica(pod).stage else {
             return;
         };
+        if self.is_exempt_by_default(pod) && self.protection(pod).is_none() {
+            self.set_outcome(pod, PodOutcome::Waits);
+            self.check_budgets(pod);
+            return;
+        }
         if !self.has_surge_slot(pod) || self.create_pod(pod).is_err() {
             return;
         }

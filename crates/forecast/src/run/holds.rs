@@ -7,7 +7,7 @@ use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::eviction::Denial;
-use super::health::Stage;
+use super::health::{Removal, Stage};
 use super::queue::EventKind;
 
 pub(super) const REJECTED_SECONDS: u64 = REJECTED_WAIT.as_secs().unsigned_abs();
@@ -105,6 +105,7 @@ impl Run<'_> {
                     .handover_of(pod)
                     .is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
+            must_progress: self.must_progress(pod),
             budget_denies: self.is_denied_by_budgets(pod),
             is_last_pod: self.is_last_pod(pod),
             is_unschedulable: self.replica(pod).is_surge_unschedulable,
@@ -165,27 +166,39 @@ impl Run<'_> {
         let after_progress = self.handover_progress[self.inventory.pod(pod).workload];
 
         // Both times include `STALL_SECONDS`, but this pod's wait can be shorter.
-        let stall = wait::stall_wait(replica.is_surge_unschedulable, self.is_last_pod(pod))
-            .as_secs()
-            .unsigned_abs();
+        let can_return = self.drain_of(pod).is_some_and(|drain| !drain.erases_node);
+        let yields =
+            self.must_progress(pod) && can_return && self.neighbor_stranded_at(pod).is_some();
+        let stall = wait::stall_wait(
+            replica.is_surge_unschedulable,
+            self.is_last_pod(pod),
+            yields,
+        )
+        .as_secs()
+        .unsigned_abs();
         after_request
             .max(after_progress)
             .saturating_sub(STALL_SECONDS - stall)
     }
 
-    /// Returns when a pod of another workload from the same node has been unschedulable for too long.
+    /// Returns when a pod of another workload from the same node, or from a node that can return, has been
+    /// unschedulable for too long.
     fn neighbor_stranded_at(&self, pod: PodIndex) -> Option<u64> {
         let Stage::Bound(node) = self.replica(pod).stage else {
             return None;
         };
         let workload = self.inventory.pod(pod).workload;
+        let uncordons = self.drain_of(pod).is_some_and(|drain| !drain.erases_node);
+        let is_in_drain = |removal: Removal| {
+            removal.node == node || (uncordons && self.state.is_cordoned(removal.node))
+        };
 
         self.replacements
             .unplaced
             .iter()
             .filter(|other| self.inventory.pod(**other).workload != workload)
             .map(|other| self.replica(*other))
-            .filter(|neighbor| neighbor.was_removed_by(node))
+            .filter(|neighbor| neighbor.removal.is_some_and(is_in_drain))
             .map(|neighbor| neighbor.created + STALL_SECONDS)
             .min()
     }

@@ -1,5 +1,7 @@
 //! Reads the objects that an explanation needs from a dump or a snapshot.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context as _;
 use belay_api::config::Config;
 use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
@@ -19,9 +21,10 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::DynamicObject;
 
 use super::health::Health;
-use super::labels::apply_opt_out;
+use super::labels::apply_labels;
 use super::observed::{
-    BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up, recreation,
+    BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, Selection, controller_to_look_up,
+    quotas_in, recreation,
 };
 use crate::forecast::installation::Installation;
 use crate::forecast::warnings;
@@ -38,7 +41,7 @@ pub(super) struct Dump {
     omissions: Vec<String>,
 }
 
-/// The objects of one namespace.
+/// The objects of one namespace, or of all.
 struct NamespaceObjects {
     settings: Settings,
     /// The objects that handover decisions read.
@@ -82,7 +85,7 @@ impl Dump {
             budgets,
             warnings,
             ..
-        } = self.namespace(namespace, self.config.eviction_hold.enabled)?;
+        } = self.namespaces(Some(namespace), self.config.eviction_hold.enabled)?;
         let object = pods
             .into_iter()
             .find(|pod| pod.metadata.name == name)
@@ -124,12 +127,8 @@ impl Dump {
         })
     }
 
-    /// Reads the workloads of a namespace. `name` is the qualified name of the requested one.
-    pub(super) fn workload(
-        &self,
-        namespace: &str,
-        name: &str,
-    ) -> anyhow::Result<ObservedWorkloads> {
+    /// Reads the workloads of the selected namespaces.
+    pub(super) fn workloads(&self, selection: Selection<'_>) -> anyhow::Result<ObservedWorkloads> {
         let NamespaceObjects {
             settings,
             index,
@@ -137,15 +136,25 @@ impl Dump {
             budgets,
             quotas,
             warnings,
-        } = self.namespace(namespace, true)?;
+        } = self.namespaces(selection.namespace, true)?;
 
-        let quota_rejection = index
-            .quota_sample(&WorkloadKey::new(namespace, name))
-            .and_then(|sample| pods.iter().find(|pod| *pod.metadata.name == *sample))
-            .and_then(|pod| rejects_another_pod(&quotas, &pod.spec));
+        let mut quota_rejections = BTreeMap::new();
+        for key in selection.keys(&index) {
+            if let Some(why) = quota_rejection(&index, &key, &quotas, &pods) {
+                quota_rejections.insert(key, why);
+            }
+        }
+        let stateful_sets = self
+            .cluster
+            .related
+            .workloads(RelatedKind::StatefulSet)
+            .filter(|set| selection.has_namespace(&set.metadata.namespace))
+            .map(|set| project::stateful_set(&(&set).into()).object);
 
         Ok(ObservedWorkloads {
-            quota_rejection,
+            quota_rejections,
+            stateful_sets: stateful_sets.collect(),
+            holds: Vec::new(),
             pods: pods.iter().map(PodSubset::from).collect(),
             health: self.health(&index),
             hidden_by: None,
@@ -219,17 +228,18 @@ impl Dump {
         })
     }
 
-    /// Reads a namespace's objects. The index always has the pods. If `with_handover_objects` is set, it also has the
+    /// Reads the objects of a namespace, or of all. The index always has the pods. If `with_handover_objects` is set, it also has the
     /// PersistentVolumeClaims, the nodes, and the objects of [`Self::load_related`].
-    fn namespace(
+    fn namespaces(
         &self,
-        name: &str,
+        name: Option<&str>,
         with_handover_objects: bool,
     ) -> anyhow::Result<NamespaceObjects> {
+        let is_local = |namespace: &str| name.is_none_or(|name| name == namespace);
         let is_needed = |kind, namespace: &str, object: &str| match kind {
-            Kind::Namespace => object == name,
-            Kind::Pod | Kind::PodDisruptionBudget | Kind::ResourceQuota => namespace == name,
-            Kind::PersistentVolumeClaim => with_handover_objects && namespace == name,
+            Kind::Namespace => is_local(object),
+            Kind::Pod | Kind::PodDisruptionBudget | Kind::ResourceQuota => is_local(namespace),
+            Kind::PersistentVolumeClaim => with_handover_objects && is_local(namespace),
             Kind::Node => with_handover_objects,
             _ => false,
         };
@@ -244,8 +254,8 @@ impl Dump {
         for object in self.cluster.select(is_needed)? {
             match object {
                 Object::Namespace(namespace) => {
-                    let labels = &namespace.metadata.labels;
-                    warnings.extend(apply_opt_out(&mut settings, name, labels));
+                    let Meta { name, labels, .. } = &namespace.metadata;
+                    warnings.extend(apply_labels(&mut settings, name, labels));
                 }
                 Object::Pod(pod) => pods.push(*pod),
                 Object::PodDisruptionBudget(budget) => budgets.push(subset::budget(&budget)),
@@ -269,7 +279,8 @@ impl Dump {
             .map(|pod| project::pod(&PodSubset::with_restarts(pod), false));
         sink.replace(pod_views.collect());
         if with_handover_objects {
-            self.load_related(&index, name);
+            self.load_related(&index, &|object| is_local(&object.namespace));
+            sink.replace(budgets.iter().map(project::selectors::budget).collect());
             sink.replace(claims);
             sink.replace(nodes);
         }
@@ -284,10 +295,9 @@ impl Dump {
         })
     }
 
-    /// Loads the namespace's workloads, policies and autoscalers, and Belay's controller.
-    fn load_related(&self, index: &Index, namespace: &str) {
+    /// Loads the local workloads, policies and autoscalers, and Belay's controller.
+    fn load_related(&self, index: &Index, is_local: &dyn Fn(&Meta) -> bool) {
         let related = &self.cluster.related;
-        let is_local = |object: &Meta| object.namespace == namespace;
         let local_workloads = |kind| {
             related
                 .workloads(kind)
@@ -324,13 +334,13 @@ impl Dump {
             .map(|policy| populate::policy(&subset::handover_policy(&policy)));
         sink.replace(policies.collect());
 
-        self.load_autoscalers(index, namespace);
+        self.load_autoscalers(index, is_local);
     }
 
-    fn load_autoscalers(&self, index: &Index, namespace: &str) {
+    fn load_autoscalers(&self, index: &Index, is_local: &dyn Fn(&Meta) -> bool) {
         let local_scalers = |kind| {
             let scalers = self.cluster.related.scalers(kind);
-            scalers.filter(|scaler| scaler.metadata.namespace == namespace)
+            scalers.filter(|scaler| is_local(&scaler.metadata))
         };
         let sink = |scaler_kind| AutoscalerSink {
             index: index.clone(),
@@ -394,6 +404,25 @@ impl Dump {
             names.join(", ")
         ))
     }
+}
+
+/// Returns why a ResourceQuota would reject another pod of the workload.
+fn quota_rejection(
+    index: &Index,
+    key: &WorkloadKey,
+    quotas: &[ResourceQuota],
+    pods: &[Pod],
+) -> Option<String> {
+    let quotas = quotas_in(quotas, &key.namespace);
+    if quotas.is_empty() {
+        return None;
+    }
+
+    let sample = index.quota_sample(key)?;
+    let pod = pods
+        .iter()
+        .find(|pod| *pod.metadata.name == *sample && *pod.metadata.namespace == *key.namespace)?;
+    rejects_another_pod(&quotas, &pod.spec)
 }
 
 /// Describes what `--from` always omits and what this dump lacks, and adds the warnings about the input.

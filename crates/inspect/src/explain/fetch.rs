@@ -2,6 +2,7 @@
 
 mod admission;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
@@ -26,7 +27,7 @@ use belay_cluster::watch::subset::{
 use belay_decide::busy::{BusyPod, Rule};
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::view::hold::HoldView;
-use belay_decide::view::{GroupKind, ScalerKind};
+use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};
 use belay_objects::{Kind, Namespace, Pod, ResourceQuota};
 use belay_simulate::builder::rejects_another_pod;
 use jiff::Timestamp;
@@ -39,15 +40,19 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use super::health::Health;
-use super::labels::apply_opt_out;
+use super::labels::apply_labels;
 use super::observed::{
-    BusyRules, GovernedPod, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up,
+    BusyRules, GovernedPod, ObservedCluster, ObservedPod, ObservedWorkloads, Selection,
+    controller_to_look_up, quotas_in,
 };
 use crate::advice::with_advice;
 use crate::related::list_related;
 
 /// Label selector for the chart's objects. It does not depend on the name of the Helm release.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
+
+/// As in client-go, an empty namespace stands for all.
+const ALL_NAMESPACES: &str = "";
 
 /// The file's key in the ConfigMap.
 const CONFIG_KEY: &str = "config.yaml";
@@ -104,39 +109,41 @@ async fn installed_config(client: &Client, namespace: &str) -> anyhow::Result<Co
     }
 }
 
-/// Reads the workloads of a namespace. `name` is the qualified name of the requested one. A failed read is recorded in
-/// the result.
-pub(super) async fn workload(
+/// Reads the workloads of the selected namespaces. A failed read is recorded in the result.
+pub(super) async fn workloads(
     client: &Client,
     config: &Config,
     belay_namespace: &str,
-    namespace: &str,
-    name: &str,
+    selection: Selection<'_>,
 ) -> ObservedWorkloads {
-    let mut fetcher = Fetcher::new(client, namespace);
+    let mut fetcher = Fetcher::new(client, selection.namespace.unwrap_or(ALL_NAMESPACES));
     let controller = WorkloadKey::for_controller(config, belay_namespace);
     let index = Index::new(Vec::new()).with_controller(controller.clone());
 
-    let (pods, _) = fetcher.load_index(&index, true).await;
+    let (pods, holds) = fetcher.load_index(&index, true).await;
     let hidden_by = fetcher.unread.first().cloned();
-    let settings = fetcher.settings(config, belay_namespace).await;
     fetcher.load_controller(&index, controller).await;
-    let budgets = fetcher.list("PodDisruptionBudgets").await;
-    let quota_rejection = fetcher
-        .quota_rejection(&index, name)
+    let budgets = fetcher.load_budgets(&index).await;
+    let quota_rejections = fetcher
+        .quota_rejections(&index, selection)
         .await
         .unwrap_or_else(|error| {
             fetcher.add_unread("ResourceQuotas", &error);
-            None
+            BTreeMap::new()
         });
     let health = fetcher.health(config, belay_namespace, &index).await;
+    let settings = fetcher
+        .settings(config, belay_namespace, Some(&health))
+        .await;
 
     ObservedWorkloads {
         settings,
         index,
         pods,
         budgets,
-        quota_rejection,
+        stateful_sets: fetcher.stateful_sets,
+        holds,
+        quota_rejections,
         health,
         warnings: fetcher.warnings,
         hidden_by,
@@ -164,7 +171,7 @@ pub(super) async fn pod(
     let subset: PodSubset = read(&full).with_context(cannot_parse)?;
 
     let busy = BusyRules::compile(config)?;
-    let settings = fetcher.settings(config, belay_namespace).await;
+    let settings = fetcher.settings(config, belay_namespace, None).await;
     let rule_index = busy.selecting(&object.metadata, &settings);
 
     let controller = WorkloadKey::for_controller(config, belay_namespace);
@@ -181,9 +188,7 @@ pub(super) async fn pod(
         Some(rule_index) => fetcher.governed_pod(&index, rule_index, &full).await,
         None => None,
     };
-    let budgets = fetcher
-        .list::<PodDisruptionBudget>("PodDisruptionBudgets")
-        .await;
+    let budgets = fetcher.load_budgets(&index).await;
     let budgets = project::removers::budgets(&subset, &budgets);
     let controller_is_missing = fetcher.is_controller_missing(&subset).await;
     let recreation = Box::pin(fetcher.recreation(&object)).await;
@@ -326,7 +331,12 @@ where
 
 /// Lists the objects of a Karpenter kind. Returns an empty list if Karpenter is not installed.
 async fn list_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject>, String> {
-    list_custom(client, &GroupKind::new("karpenter.sh", kind), "").await
+    list_custom(
+        client,
+        &GroupKind::new("karpenter.sh", kind),
+        ALL_NAMESPACES,
+    )
+    .await
 }
 
 /// Lists custom resources, in `namespace` if the kind is namespaced. Returns an empty list if the kind is not served.
@@ -368,10 +378,11 @@ async fn list_as<T: DeserializeOwned>(api: &Api<DynamicObject>) -> kube::Result<
     }
 }
 
-/// Reads the objects of one namespace, and collects the read errors that do not prevent an explanation.
+/// Reads the objects of one namespace or of all, and collects the read errors that do not prevent an explanation.
 struct Fetcher<'a> {
     client: &'a Client,
     namespace: &'a str,
+    stateful_sets: Vec<ObjectRef>,
     warnings: Vec<String>,
     unread: Vec<String>,
 }
@@ -381,6 +392,7 @@ impl<'a> Fetcher<'a> {
         Self {
             client,
             namespace,
+            stateful_sets: Vec::new(),
             warnings: Vec::new(),
             unread: Vec::new(),
         }
@@ -397,28 +409,55 @@ impl<'a> Fetcher<'a> {
     /// Returns the API of a built-in kind that has the version `v1`.
     fn api(&self, kind: Kind) -> Api<DynamicObject> {
         let resource = v1_resource(kind.group(), kind.name());
-        if matches!(
+        let is_cluster_scoped = matches!(
             kind,
             Kind::Namespace | Kind::PriorityClass | Kind::RuntimeClass
-        ) {
+        );
+        if is_cluster_scoped || self.namespace == ALL_NAMESPACES {
             Api::all_with(self.client.clone(), &resource)
         } else {
             Api::namespaced_with(self.client.clone(), self.namespace, &resource)
         }
     }
 
-    /// Returns the configured settings, with this namespace excluded if its label opts it out.
-    async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
+    /// Returns the configured settings, with the labels of the namespaces applied. Also excludes the namespaces for which
+    /// `health` shows that the API server does not call the webhook.
+    async fn settings(
+        &mut self,
+        config: &Config,
+        belay_namespace: &str,
+        health: Option<&Health>,
+    ) -> Settings {
+        let api = self.api(Kind::Namespace);
+        let (description, read) = if self.namespace == ALL_NAMESPACES {
+            ("namespaces".to_owned(), list_as(&api).await)
+        } else {
+            let read = get(&api, self.namespace).await.map(Vec::from_iter);
+            (format!("namespace {}", self.namespace), read)
+        };
+        let namespaces: Vec<Namespace> = read.unwrap_or_else(|error| {
+            self.add_unread(&description, &error);
+            Vec::new()
+        });
+
         let mut settings = Settings::from_config(config, belay_namespace);
-        match get::<Namespace>(&self.api(Kind::Namespace), self.namespace).await {
-            Ok(Some(Namespace { metadata, .. })) => {
-                let warning = apply_opt_out(&mut settings, self.namespace, &metadata.labels);
-                self.warnings.extend(warning);
+        for Namespace { metadata, .. } in namespaces {
+            self.warnings.extend(apply_labels(
+                &mut settings,
+                &metadata.name,
+                &metadata.labels,
+            ));
+            if health.is_some_and(|health| !health.selects(&metadata.labels)) {
+                settings.rules.excluded_namespaces.push(metadata.name);
             }
-            Ok(None) => {}
-            Err(error) => self.add_unread(&format!("namespace {}", self.namespace), &error),
         }
         settings
+    }
+
+    async fn load_budgets(&mut self, index: &Index) -> Vec<PodDisruptionBudget> {
+        let budgets: Vec<PodDisruptionBudget> = self.list("PodDisruptionBudgets").await;
+        IndexSink(index.clone()).replace(budgets.iter().map(project::selectors::budget).collect());
+        budgets
     }
 
     async fn health(&mut self, config: &Config, belay_namespace: &str, index: &Index) -> Health {
@@ -489,7 +528,9 @@ impl<'a> Fetcher<'a> {
         sink.replace(claims.iter().map(project::claim).collect());
 
         let stateful_sets = self.list("StatefulSets").await;
-        sink.replace(stateful_sets.iter().map(project::stateful_set).collect());
+        let stateful_sets: Vec<_> = stateful_sets.iter().map(project::stateful_set).collect();
+        self.stateful_sets = stateful_sets.iter().map(|set| set.object.clone()).collect();
+        sink.replace(stateful_sets);
 
         match list_custom(self.client, &project::rollout::kind(), self.namespace).await {
             Ok(rollouts) => sink.replace(rollouts.iter().map(project::rollout::rollout).collect()),
@@ -511,18 +552,31 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    /// Returns why a ResourceQuota would reject another pod of the workload.
-    async fn quota_rejection(&self, index: &Index, workload: &str) -> kube::Result<Option<String>> {
-        let Some(sample) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else {
-            return Ok(None);
-        };
-        let quotas: Vec<ResourceQuota> = list_as(&self.api(Kind::ResourceQuota)).await?;
-        if quotas.is_empty() {
-            return Ok(None);
-        }
+    /// Returns why a ResourceQuota would reject another pod, for each selected workload that it would.
+    async fn quota_rejections(
+        &self,
+        index: &Index,
+        selection: Selection<'_>,
+    ) -> kube::Result<BTreeMap<WorkloadKey, String>> {
+        let all_quotas: Vec<ResourceQuota> = list_as(&self.api(Kind::ResourceQuota)).await?;
 
-        let pod: Pod = read(&self.api(Kind::Pod).get(&sample).await?)?;
-        Ok(rejects_another_pod(&quotas, &pod.spec))
+        let mut rejections = BTreeMap::new();
+        for key in selection.keys(index) {
+            let quotas = quotas_in(&all_quotas, &key.namespace);
+            if quotas.is_empty() {
+                continue;
+            }
+            let Some(sample) = index.quota_sample(&key) else {
+                continue;
+            };
+
+            let pods = Fetcher::new(self.client, &key.namespace).api(Kind::Pod);
+            let pod: Option<Pod> = get(&pods, &sample).await?;
+            if let Some(why) = pod.and_then(|pod| rejects_another_pod(&quotas, &pod.spec)) {
+                rejections.insert(key, why);
+            }
+        }
+        Ok(rejections)
     }
 
     async fn load_autoscalers(&mut self, index: &Index) {
@@ -554,9 +608,12 @@ impl<'a> Fetcher<'a> {
             + DeserializeOwned
             + std::fmt::Debug,
     {
-        let api = Api::<K>::namespaced(self.client.clone(), self.namespace);
-        match api.list(&ListParams::default()).await {
-            Ok(list) => list.items,
+        let api = match self.namespace {
+            ALL_NAMESPACES => Api::<K>::all(self.client.clone()),
+            namespace => Api::namespaced(self.client.clone(), namespace),
+        };
+        match list_paged(&api).await {
+            Ok(objects) => objects,
             // The CRD is not installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => {

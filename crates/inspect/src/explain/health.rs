@@ -1,10 +1,11 @@
 //! Checks that Belay itself is working. A stopped controller cannot report that in a policy's status.
 
-use belay_api::config::Config;
+use std::collections::BTreeMap;
+
+use belay_api::config::{Config, DefaultPolicy};
 use belay_cluster::cache::index::{Index, WorkloadKey};
 use belay_cluster::client::describe;
 use belay_cluster::clock::Clock;
-use belay_decide::policy::DefaultPolicy;
 use belay_decide::policy_status::Outage;
 use belay_decide::probe::{EVICTION_ENTRY, NotReachedReason};
 use jiff::SignedDuration;
@@ -12,6 +13,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     ValidatingWebhook, ValidatingWebhookConfiguration,
 };
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client};
 
 /// The known failures of a Belay installation.
@@ -20,6 +22,8 @@ pub(super) struct Health {
     webhook: Option<Outage>,
     /// Whether evictions are denied while the webhook is not reached (`failurePolicy: Fail`).
     fails_closed: bool,
+    /// The namespaces for which the API server calls the webhook, if that is known.
+    namespace_selector: Option<Selector>,
     controller: Option<Outage>,
 }
 
@@ -80,15 +84,28 @@ impl Health {
             webhook: (!is_installed)
                 .then(|| Outage::webhook_not_reached(&NotReachedReason::NoConfiguration)),
             fails_closed: false,
+            namespace_selector: None,
             controller: scaled_to_zero(config, belay_namespace, index),
         }
     }
 
     fn check_configuration(&mut self, configuration: Option<ValidatingWebhookConfiguration>) {
         match eviction_webhook(configuration) {
-            Ok(entry) => self.fails_closed = entry.failure_policy.as_deref() == Some("Fail"),
+            Ok(entry) => {
+                self.fails_closed = entry.failure_policy.as_deref() == Some("Fail");
+                self.namespace_selector = entry
+                    .namespace_selector
+                    .and_then(|selector| selector.try_into().ok());
+            }
             Err(why) => self.webhook = Some(Outage::webhook_not_reached(&why)),
         }
+    }
+
+    /// Returns whether the API server can call the webhook for a namespace with these labels.
+    pub(super) fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.namespace_selector
+            .as_ref()
+            .is_none_or(|selector| selector.matches(labels))
     }
 
     /// Returns the outage because of which evictions are allowed without Belay's decision, if any.

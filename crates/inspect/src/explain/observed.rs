@@ -1,8 +1,10 @@
 //! What an explanation is computed from. A live cluster and a dump are both read into these types.
 
+use std::collections::BTreeMap;
+
 use anyhow::anyhow;
 use belay_api::config::{Config, RuleSelector};
-use belay_cluster::cache::index::Index;
+use belay_cluster::cache::index::{Index, WorkloadKey};
 use belay_cluster::live::pods::LiveFacts;
 use belay_cluster::project;
 use belay_cluster::project::cost::CostExclusions;
@@ -12,9 +14,9 @@ use belay_decide::busy::{BusyPod, OwnerLookup, Rule, StateInputs};
 use belay_decide::cost::Options;
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::removers::{PodBudget, controller_lookup_group};
-use belay_decide::view::GroupKind;
 use belay_decide::view::hold::HoldView;
-use belay_objects::{Meta, Pod};
+use belay_decide::view::{GroupKind, ObjectRef};
+use belay_objects::{Meta, Pod, ResourceQuota};
 use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -72,15 +74,41 @@ impl ObservedPod {
     }
 }
 
-/// The workloads of a namespace and their related objects.
+/// The workloads to explain.
+#[derive(Clone, Copy)]
+pub(super) struct Selection<'a> {
+    /// `None` selects all namespaces.
+    pub(super) namespace: Option<&'a str>,
+    /// A qualified name. `None` selects all workloads.
+    pub(super) name: Option<&'a str>,
+}
+
+impl Selection<'_> {
+    pub(super) fn has_namespace(self, namespace: &str) -> bool {
+        self.namespace.is_none_or(|selected| selected == namespace)
+    }
+
+    /// Returns the selected Deployments and Rollouts of the index.
+    pub(super) fn keys(self, index: &Index) -> Vec<WorkloadKey> {
+        let mut keys = index.workload_keys();
+        keys.retain(|key| {
+            self.has_namespace(&key.namespace) && self.name.is_none_or(|name| name == &*key.name)
+        });
+        keys
+    }
+}
+
+/// The workloads of one namespace or of all, and their related objects.
 pub(super) struct ObservedWorkloads {
     pub(super) settings: Settings,
     /// The objects that handover decisions read.
     pub(super) index: Index,
     pub(super) pods: Vec<PodSubset>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
-    /// Why a ResourceQuota would reject the replacement pod of the requested workload.
-    pub(super) quota_rejection: Option<String>,
+    pub(super) stateful_sets: Vec<ObjectRef>,
+    pub(super) holds: Vec<HoldView>,
+    /// Why a ResourceQuota would reject the replacement pod of a selected workload.
+    pub(super) quota_rejections: BTreeMap<WorkloadKey, String>,
     pub(super) health: Health,
     /// Labels of the namespace that have no effect.
     pub(super) warnings: Vec<String>,
@@ -150,4 +178,11 @@ pub(super) fn recreation(builder: Builder, pod: &Meta) -> Recreation {
     // The builder skips a pod that has finished.
     recreation_of(builder, &pod.namespace, &pod.name)
         .unwrap_or(Recreation::NotRecreated(NotRecreated::Ended))
+}
+
+pub(super) fn quotas_in(quotas: &[ResourceQuota], namespace: &str) -> Vec<ResourceQuota> {
+    let local = quotas
+        .iter()
+        .filter(|quota| quota.metadata.namespace == namespace);
+    local.cloned().collect()
 }

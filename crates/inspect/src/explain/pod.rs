@@ -8,15 +8,16 @@ use belay_cluster::live::busy_rule::facts;
 use belay_cluster::project;
 use belay_core::eviction::{PodState, Readiness};
 use belay_decide::action::Action;
-use belay_decide::answer::Answer;
+use belay_decide::answer::{Allowed, Answer};
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
 use belay_decide::busy::{
     OwnerLookup, Rule, StateInputs, StateReason, evaluate_state, eviction as busy_eviction, hints,
 };
 use belay_decide::eviction::EvictionOutcome;
+use belay_decide::handover::default_policy;
 use belay_decide::hold;
 use belay_decide::ownership::{Holder, Key, Record, holder};
-use belay_decide::policy::{annotation_error, template_warnings};
+use belay_decide::policy::annotation_error;
 use belay_decide::removers::{
     LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, budget_denial, must_stay,
     predictions,
@@ -154,6 +155,7 @@ pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
     let eviction = EvictionReport::new(&outcome.answer, &pod.health, budget_denial(&facts));
     facts.held = eviction.held;
     facts.is_handed_over = eviction.held && !outcome.is_decided_by_rule;
+    facts.is_held_only_in_drain = facts.is_handed_over && lacks_removal_signal(pod, now);
 
     Report {
         namespace: object.metadata.namespace.clone(),
@@ -171,6 +173,23 @@ pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
         warnings: warnings(pod),
         unread: pod.unread.clone(),
     }
+}
+
+/// Returns whether the default policy protects the pod, and its node has no removal signal.
+fn lacks_removal_signal(pod: &ObservedPod, now: Timestamp) -> bool {
+    let meta = &pod.object.metadata;
+    let default = &pod.settings.default_policy;
+    let exemption =
+        pod.index
+            .with_eviction_facts(&meta.namespace, &meta.name, default, true, |facts| {
+                default_policy::exemption(
+                    facts.workload?,
+                    &facts.protection?.settings,
+                    facts.victim?,
+                    now,
+                )
+            });
+    exemption == Some(Allowed::NoRemovalSignal)
 }
 
 fn warnings(pod: &ObservedPod) -> Vec<String> {
@@ -198,9 +217,10 @@ fn workload_warnings(facts: &hold::Facts<'_>) -> Vec<String> {
         return Vec::new();
     };
 
+    let pod = workload.deployment.template.of_pods(facts.victim);
     annotation_error(workload.deployment)
         .into_iter()
-        .chain(template_warnings(workload.deployment))
+        .chain(pod.warnings(&workload.deployment.title()))
         .collect()
 }
 

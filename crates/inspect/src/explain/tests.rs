@@ -18,6 +18,11 @@ use belay_cluster::testing::{self, ApiServer, Reply};
 use belay_decide::probe::EVICTION_ENTRY;
 use belay_report::page::{HumanReadable, Page};
 
+const WEB: Selection<'_> = Selection {
+    namespace: Some("ci"),
+    name: Some("web"),
+};
+
 const RULES: &str = "
 - name: runner
   podSelector: {matchLabels: {app: web}}
@@ -316,7 +321,7 @@ async fn eviction_result_matches_webhook_response() {
             web(false),
             annotation_rules,
             true,
-            "AwaitingRestart",
+            "AwaitingDetach",
         ),
         (
             "the pod is busy and a HandoverPolicy protects it",
@@ -330,7 +335,7 @@ async fn eviction_result_matches_webhook_response() {
             [web(true), vec![(HOLDS, list(&[hold("Released")]))]].concat(),
             annotation_rules,
             true,
-            "AwaitingRestart",
+            "AwaitingDetach",
         ),
     ];
     for (name, responses, rules, held, reason) in table {

@@ -3,10 +3,8 @@
 use belay_cluster::cache::index::{Policy, SelectedWorkload, WorkloadKey};
 use belay_cluster::project;
 use belay_cluster::watch::subset::PodSubset;
-use belay_decide::drain::Moment;
 use belay_decide::handover::Workload;
-use belay_decide::hold;
-use belay_decide::policy::{PolicyView, Protection, Source, annotation_error, template_warnings};
+use belay_decide::policy::{PolicyView, Protection, Source, annotation_error};
 use belay_decide::policy_status::{Condition, conditions, evidence};
 use belay_decide::removers::{PodFacts, budget_denial};
 use belay_decide::view::hold::HoldView;
@@ -20,6 +18,7 @@ use super::labels::misplaced_ignore_label;
 use super::observed::ObservedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_warnings};
 use super::unread::write_unread;
+use crate::eviction;
 
 /// The explanation of a Deployment or Rollout.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -101,25 +100,13 @@ pub(super) fn explain(
     let key = WorkloadKey::new(namespace, name);
     let default = &observed.settings.default_policy;
 
-    let source = observed
-        .index
-        .with_deployment(&key, default, |selected, _, _| {
-            selected
-                .protection
-                .clone()
-                .map(|protection| protection.source)
-        })?;
-    let policy = observed
-        .index
-        .map_policies(namespace, default, |state| state.policy.clone())
-        .into_iter()
-        .find(|policy| source == Some(Source::Policy(policy.view.name.clone())));
+    let policies = policies_in(observed, namespace);
 
     let (mut report, placements) =
         observed
             .index
             .with_deployment(&key, default, |selected, workload, holds| {
-                let report = report_without_pods(observed, selected, policy.as_ref(), &holds, now);
+                let report = report_without_pods(observed, selected, &policies, &holds, now);
                 (report, pod_placements(workload))
             })?;
 
@@ -144,25 +131,29 @@ pub(super) fn explain(
     Some(report)
 }
 
-/// Computes the conditions that a HandoverPolicy would report for the workload. An unprotected workload has none.
-fn condition_reports(
+pub(super) fn policies_in(observed: &ObservedWorkloads, namespace: &str) -> Vec<Policy> {
+    let default = &observed.settings.default_policy;
+    observed
+        .index
+        .map_policies(namespace, default, |state| state.policy.clone())
+}
+
+/// Computes the conditions that a HandoverPolicy would report for the workload, if Belay is running. An unprotected
+/// workload has none. `policies` are those of its namespace.
+pub(super) fn workload_conditions(
     observed: &ObservedWorkloads,
     selected: &SelectedWorkload<'_>,
-    policy: Option<&Policy>,
+    policies: &[Policy],
     now: Timestamp,
-) -> Vec<ConditionReport> {
-    let Some(protection) = &selected.protection else {
-        return Vec::new();
-    };
-
+) -> Option<[Condition; 3]> {
+    let protection = selected.protection.as_ref()?;
     let settings = &observed.settings;
     let namespace = &selected.deployment.namespace;
     let is_excluded = !settings.hold_enabled || settings.rules.excludes(namespace);
-    let target = selected.target(
-        observed.quota_rejection.as_deref(),
-        settings.rules.abandon_after,
-        now,
-    );
+
+    let key = WorkloadKey::for_workload(selected.deployment);
+    let quota_rejection = observed.quota_rejections.get(&key).map(String::as_str);
+    let target = selected.target(quota_rejection, settings.rules.abandon_after, now);
     let mut conditions = conditions(
         &as_policy(namespace, protection),
         None,
@@ -170,38 +161,34 @@ fn condition_reports(
         &[target],
     );
 
+    // This command cannot repeat the controller's dry runs, so only the governing policy's status shows a rejection.
+    let policy = policies.iter().find(
+        |policy| matches!(&protection.source, Source::Policy(name) if *name == policy.view.name),
+    );
+    let stored = policy.and_then(Policy::stored_protected);
+    evidence::apply_findings(&mut conditions, &[selected.evidence(None, now)], stored);
+    Some(conditions)
+}
+
+fn condition_reports(
+    observed: &ObservedWorkloads,
+    selected: &SelectedWorkload<'_>,
+    policies: &[Policy],
+    now: Timestamp,
+) -> Vec<ConditionReport> {
+    let Some(mut conditions) = workload_conditions(observed, selected, policies, now) else {
+        return Vec::new();
+    };
     for outage in observed.health.outages() {
         outage.apply(&mut conditions);
     }
-    apply_evidence(&mut conditions, selected, policy, now);
-
     conditions.into_iter().map(ConditionReport::from).collect()
-}
-
-/// Applies the controller's dry runs, which this command cannot repeat, as the governing policy's status reports them.
-fn apply_evidence(
-    conditions: &mut [Condition; 3],
-    selected: &SelectedWorkload<'_>,
-    policy: Option<&Policy>,
-    now: Timestamp,
-) {
-    let no_result = if policy.is_some() {
-        "the policy's status does not confirm that the API server accepts Belay's writes"
-    } else {
-        "without a HandoverPolicy, only a NotProtected Event shows if the API server rejects Belay's writes"
-    };
-    evidence::apply(
-        conditions,
-        &[selected.evidence(None, now)],
-        policy.and_then(Policy::stored_protected),
-        no_result,
-    );
 }
 
 fn report_without_pods(
     observed: &ObservedWorkloads,
     selected: &SelectedWorkload<'_>,
-    policy: Option<&Policy>,
+    policies: &[Policy],
     holds: &[&HoldView],
     now: Timestamp,
 ) -> Report {
@@ -215,7 +202,7 @@ fn report_without_pods(
     let mut warnings: Vec<String> = outages.map(|outage| outage.message.clone()).collect();
     warnings.extend_from_slice(&observed.warnings);
     if selected.protection.is_some() {
-        warnings.extend(template_warnings(deployment));
+        warnings.extend(selected.template().warnings(&deployment.title()));
     }
 
     Report {
@@ -229,7 +216,7 @@ fn report_without_pods(
             Strategy::RollingUpdate { .. } => "RollingUpdate",
         },
         protection: selected.protection.as_ref().map(ProtectionReport::from),
-        conditions: condition_reports(observed, selected, policy, now),
+        conditions: condition_reports(observed, selected, policies, now),
         autoscaler: selected.autoscaler.map(describe_autoscaler),
         surge: surge.map(|record| {
             format!(
@@ -250,11 +237,7 @@ fn report_without_pods(
 impl From<&Protection> for ProtectionReport {
     fn from(protection: &Protection) -> Self {
         Self {
-            by: match &protection.source {
-                Source::Policy(name) => format!("HandoverPolicy {name}"),
-                Source::Annotation => "its annotation".to_owned(),
-                Source::Default => "evictionHold.defaultPolicy".to_owned(),
-            },
+            by: describe_source(&protection.source),
             handover: protection.settings.mode.as_str(),
             auto: protection.settings.is_auto,
             readiness_deadline_seconds: protection.settings.readiness_deadline_seconds,
@@ -274,6 +257,14 @@ impl From<Condition> for ConditionReport {
             reason: condition.reason,
             message: condition.message,
         }
+    }
+}
+
+pub(super) fn describe_source(source: &Source) -> String {
+    match source {
+        Source::Policy(name) => format!("HandoverPolicy {name}"),
+        Source::Annotation => "its annotation".to_owned(),
+        Source::Default => "evictionHold.defaultPolicy".to_owned(),
     }
 }
 
@@ -339,7 +330,7 @@ fn find_pod<'a>(observed: &'a ObservedWorkloads, name: &str) -> Option<&'a PodSu
         .find(|pod| pod.metadata.name.as_deref() == Some(name))
 }
 
-/// Returns the result of an eviction at `now`. Ignores busy rules, which `belay explain pod` covers, and the holds of
+/// Returns the result of a drain's eviction at `now`. Ignores busy rules, which `belay explain pod` covers, and the holds of
 /// pinned pods.
 fn eviction(
     observed: &ObservedWorkloads,
@@ -347,25 +338,9 @@ fn eviction(
     name: &str,
     now: Timestamp,
 ) -> EvictionReport {
-    let request = hold::Request {
-        namespace,
-        name,
-        uid: None,
-        dry_run: false,
-        evictor: "",
-        grace_period_seconds: None,
-    };
-    let moment = Moment {
-        wall: now,
-        uptime: std::time::Duration::ZERO,
-    };
-    let answer = observed.index.with_eviction_facts(
-        namespace,
-        name,
-        &observed.settings.default_policy,
-        true,
-        |facts| hold::decide(&request, &observed.settings.rules, facts, None, moment).answer,
-    );
+    let index = Some(&observed.index);
+    let answer =
+        eviction::predict(namespace, name, "", &observed.settings, None, index, now).answer;
 
     let denial = find_pod(observed, name).and_then(|pod| {
         let budgets = project::removers::budgets(pod, &observed.budgets);
@@ -450,7 +425,6 @@ impl Report {
 
         let state = match self.conditions.last().map(|protected| protected.status) {
             Some("True") => "Protected",
-            Some("Unknown") => "Opted in",
             _ => "Not protected, although opted in",
         };
         let auto = if protection.auto { " (Auto)" } else { "" };

@@ -11,10 +11,10 @@ use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{self, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
-use belay_decide::handover::standalone::Skip;
+use belay_decide::answer::{Allowed, Answer};
 use belay_decide::handover::{detach, method, standalone};
 use belay_decide::hold;
-use belay_decide::policy::{Mode, OnBlocked, check_second_copy};
+use belay_decide::policy::{Mode, OnBlocked, check_extra_pod, check_second_copy, is_opted_out};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
@@ -294,6 +294,7 @@ impl Handovers {
             // Only the node's timeout applies.
             limit_seconds: u32::MAX,
             stops_first: false,
+            is_default_policy: false,
         })
     }
 
@@ -361,11 +362,9 @@ impl Handovers {
 
 /// Returns whether nothing shows that two copies of the workload's pod would do harm.
 fn may_suggest_opt_in(deployment: &DeploymentView) -> bool {
-    let forbids_overlap = matches!(
-        standalone::check_spec(deployment),
-        Err(Skip::OptedOut | Skip::NoSurge)
-    );
-    !forbids_overlap && check_second_copy(deployment).is_ok()
+    !is_opted_out(deployment.handover.as_deref())
+        && check_extra_pod(deployment).is_ok()
+        && check_second_copy(deployment).is_ok()
 }
 
 /// Returns a copy of the workload that has the annotation that a fix suggests.
@@ -415,7 +414,13 @@ fn predict_handover(
         Some(index),
         now,
     );
-    outcome.answer.held()?;
+    // The simulation decides whether another pod is available at the time of the eviction.
+    if !matches!(
+        outcome.answer,
+        Answer::Hold(_) | Answer::Allow(Allowed::OtherPodAvailable)
+    ) {
+        return None;
+    }
 
     index.with_eviction_facts(
         &pod.namespace,
@@ -443,5 +448,6 @@ fn handover_of(facts: &hold::Facts<'_>) -> Option<HandoverFacts> {
         can_mark_pod: policy.can_mark_pods(),
         limit_seconds: policy.readiness_deadline_seconds,
         stops_first: workload.deployment.strategy == Strategy::Recreate,
+        is_default_policy: policy.is_default_policy(),
     })
 }

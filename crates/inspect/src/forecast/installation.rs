@@ -5,7 +5,7 @@ use std::path::Path;
 use belay_api::config::{Config, ConfigError, Schemas};
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::subset::selector;
-use belay_core::labels::is_ignored;
+use belay_core::labels::{is_ignored, is_protected};
 use belay_decide::probe::EVICTION_ENTRY;
 use belay_forecast::BelayState;
 use belay_objects::{LabelSelector, Meta, Present, Webhook};
@@ -138,13 +138,20 @@ impl Installation {
             .collect()
     }
 
-    /// Excludes a namespace if it has opted out, or if the API server does not call the webhook for it.
+    /// Excludes a namespace if it has opted out, or if the API server does not call the webhook for it. Adds a namespace
+    /// that has opted in to the default policy.
     pub fn add_namespace(&mut self, namespace: &Meta) {
         let labels = &namespace.labels;
         let is_unselected = |selector: &Selector| !selector.matches(labels);
         if is_ignored(labels) || self.namespace_selector.as_ref().is_some_and(is_unselected) {
             let excluded = &mut self.settings.rules.excluded_namespaces;
             excluded.push(namespace.name.clone());
+        }
+        if is_protected(labels) {
+            self.settings
+                .default_policy
+                .namespaces
+                .push(namespace.name.clone());
         }
     }
 

@@ -93,6 +93,10 @@ impl Standalone {
             workload.standalone = Some(handover);
         }
 
+        // The command hands these pods over itself, because it stops instead of giving up a stalled handover.
+        for pod in &mut facts.pods {
+            pod.handover.take_if(|handover| handover.is_default_policy);
+        }
         for pods in self.by_workload.into_values() {
             pods.apply(&mut facts.pods);
         }

@@ -242,7 +242,7 @@ fn handover_needs_belay_and_an_opt_in() {
         "belay.dev/v1alpha1",
         "HandoverPolicy",
         "web",
-        &json!({"targetRef": {"name": "web"}}),
+        &json!({"targetRef": {"name": "web"}, "handover": "Restart"}),
     );
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
     let at_maximum = object(

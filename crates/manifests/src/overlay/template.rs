@@ -3,10 +3,13 @@
 //! The comparison ignores what Kubernetes adds to a pod. If it finds a difference that does not exist, the pod is
 //! replaced on its own node, which rarely changes a finding.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::annotations::PRE_STOP_SECONDS;
 use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED, VPA_MARKS};
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_core::pre_stop::own_grace_period;
 use belay_core::taints::{NOT_READY, UNREACHABLE};
 use belay_objects::{
     Container, Expression, Hook, LabelSelector, Meta, Pod, PodSpec, PodTerm, Volume,
@@ -34,12 +37,38 @@ pub(super) fn is_controller_label(key: &str) -> bool {
 }
 
 pub(super) fn is_same(running: &Pod, desired: &Pod) -> bool {
+    let running = &*without_added_sleep(running, desired);
     running.spec.security_violations() == desired.spec.security_violations()
         && has_same_sleep(&running.spec, &desired.spec)
         && has_same_pre_stop_delay(&running.spec, &desired.spec)
         && (desired.spec.node_name.is_empty() || desired.spec.node_name == running.spec.node_name)
         && normalized_metadata(&running.metadata) == normalized_metadata(&desired.metadata)
         && normalized_spec(running) == normalized_spec(desired)
+}
+
+/// Removes the `preStop` sleep that Belay's webhook has added to a pod, from the containers that have no `desired` hook.
+fn without_added_sleep<'a>(running: &'a Pod, desired: &Pod) -> Cow<'a, Pod> {
+    let Some(added) = running.metadata.annotation(PRE_STOP_SECONDS) else {
+        return Cow::Borrowed(running);
+    };
+
+    let mut pod = running.clone();
+    pod.metadata.annotations.0.remove(PRE_STOP_SECONDS);
+    let grace = &mut pod.spec.termination_grace_period_seconds;
+    *grace = own_grace_period(*grace, Some(added));
+    for container in &mut pod.spec.containers {
+        let mut others = desired.spec.containers.iter();
+        let has_own_hook =
+            others.any(|other| other.name == container.name && other.lifecycle.pre_stop.is_some());
+        let sleep_seconds = container
+            .lifecycle
+            .pre_stop
+            .and_then(|hook| hook.sleep_seconds);
+        if !has_own_hook && sleep_seconds == added.parse().ok() {
+            container.lifecycle.pre_stop = None;
+        }
+    }
+    Cow::Owned(pod)
 }
 
 /// Accepts any `desired` sleep if `running` shows none, because an older snapshot does not show how long a hook sleeps.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::annotations::{ACCEPT_FINDINGS, RESTART, SAFE_TO_EVICT};
+use belay_core::annotations::{ACCEPT_FINDINGS, HANDOVER, RESTART, SAFE_TO_EVICT};
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::pre_stop;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -78,7 +78,13 @@ pub struct WorkloadTemplateMeta {
 }
 
 impl WorkloadTemplateMeta {
-    pub const RETAINED_KEYS: [&str; 4] = [RESTART, ACCEPT_FINDINGS, DO_NOT_DISRUPT, SAFE_TO_EVICT];
+    pub const RETAINED_KEYS: [&str; 5] = [
+        RESTART,
+        HANDOVER,
+        ACCEPT_FINDINGS,
+        DO_NOT_DISRUPT,
+        SAFE_TO_EVICT,
+    ];
 }
 
 fn retained_annotations<'de, D: Deserializer<'de>>(
@@ -174,6 +180,17 @@ impl HandoverSpec {
     /// Returns whether a serving container can stop as soon as the pod is deleted.
     pub fn lacks_pre_stop_delay(&self) -> bool {
         pre_stop::lacks_delay(self.containers.iter().map(TemplateContainer::stop_behavior))
+    }
+
+    /// Returns whether that remains true if each container without a hook gets a sleep.
+    pub fn has_hook_without_sleep(&self) -> bool {
+        pre_stop::lacks_delay(self.containers.iter().map(|container| {
+            let behavior = container.stop_behavior();
+            pre_stop::Container {
+                sleeps: behavior.sleeps || container.lifecycle.pre_stop.is_none(),
+                ..behavior
+            }
+        }))
     }
 
     /// Returns whether the pod is a well-known database, broker or cache.

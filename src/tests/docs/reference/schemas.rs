@@ -30,6 +30,7 @@ fn schemas_are_up_to_date() {
     assert_schema::<explain::pod::Report>("explain pod");
     assert_schema::<explain::node::Report>("explain node");
     assert_schema::<explain::workload::Report>("explain workload");
+    assert_schema::<explain::workloads::Report>("explain workloads");
     assert_schema::<reports::Plan>("plan");
     assert_schema::<belay_simulate::fit::FitReport>("fit");
     assert_schema::<belay_simulate::template::TemplateReport>("template");

@@ -1,5 +1,7 @@
-//! Namespaces that opt out with a label. The API server does not call the webhook for them. This module stops the
-//! controller from acting in them, and from reporting their workloads as protected.
+//! Namespaces that opt out with a label, or that opt in to the default policy with one.
+//!
+//! The API server does not call the webhook for a namespace that opts out. This module stops the controller from acting
+//! there, and from reporting its workloads as protected.
 
 use super::changes::{Affected, Indexed};
 use super::{Index, PodKey, State};
@@ -8,6 +10,10 @@ use super::{Index, PodKey, State};
 #[derive(Clone, Debug)]
 pub struct IgnoredNamespace(pub Box<str>);
 
+/// The name of a namespace that has the label `belay.dev/protect`.
+#[derive(Clone, Debug)]
+pub struct ProtectedNamespace(pub Box<str>);
+
 impl Index {
     /// Returns whether the namespace has opted out.
     pub fn ignores(&self, namespace: &str) -> bool {
@@ -15,7 +21,7 @@ impl Index {
     }
 }
 
-/// Enqueues the policies, workloads and pods that depend on whether a namespace is ignored.
+/// Enqueues the policies, workloads and pods that depend on a namespace's labels.
 fn enqueue(state: &State, namespace: &str, affected: &mut Affected) {
     affected.policies.push(namespace.into());
     affected.add_workloads_in_handover(state, Some(namespace));
@@ -42,6 +48,28 @@ impl Indexed for IgnoredNamespace {
 
     fn enqueue_for_relist(state: &State, affected: &mut Affected) {
         for namespace in &state.ignored_namespaces {
+            enqueue(state, namespace, affected);
+        }
+    }
+}
+
+impl Indexed for ProtectedNamespace {
+    fn clear(state: &mut State) {
+        state.protected_namespaces.clear();
+    }
+
+    fn put(self, state: &mut State, affected: &mut Affected) {
+        enqueue(state, &self.0, affected);
+        state.protected_namespaces.insert(self.0);
+    }
+
+    fn take(self, state: &mut State, affected: &mut Affected) {
+        state.protected_namespaces.remove(&self.0);
+        enqueue(state, &self.0, affected);
+    }
+
+    fn enqueue_for_relist(state: &State, affected: &mut Affected) {
+        for namespace in &state.protected_namespaces {
             enqueue(state, namespace, affected);
         }
     }

@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use belay_api::config::DefaultPolicy;
 use belay_decide::node_removal::NodeRemoval;
 use belay_decide::order::Group;
 use belay_decide::pinned::AwaitedNeighbor;
-use belay_decide::policy::{DefaultPolicy, is_opted_out};
+use belay_decide::policy::is_opted_out;
 use belay_decide::view::PodView;
 use belay_decide::view::hold::{HoldView, Outcome};
 use jiff::Timestamp;

@@ -50,6 +50,11 @@ fn has_signal(node: &NodeView) -> bool {
 }
 
 impl Nodes {
+    /// Returns a node, unless it has nothing that can be a removal signal.
+    pub(super) fn get(&self, name: &str) -> Option<&NodeView> {
+        self.signalled.get(name)
+    }
+
     pub(super) fn is_unreachable(&self, name: &str) -> bool {
         self.signalled
             .get(name)

@@ -1,8 +1,8 @@
 //! Detects that a ready pod is removed. A reconcile could miss that, because the pod can be gone within a second.
 
+use belay_api::config::DefaultPolicy;
 use belay_decide::hold::unprotected::{self, PodRemoval, Verdict};
 use belay_decide::hold::{Facts, Rules};
-use belay_decide::policy::DefaultPolicy;
 use belay_decide::view::PodView;
 use jiff::Timestamp;
 

@@ -13,6 +13,7 @@ use super::{
     Index, PodKey, Policy, State, WorkloadKey, add_to_set, get, insert, remove, remove_from_set,
 };
 use crate::cache::LIST_BATCH_SIZE;
+use crate::clock::Clock;
 use crate::project::rollout::Rollout;
 use crate::watch::Sink;
 
@@ -224,6 +225,10 @@ impl Indexed for ReplicaSetView {
         let Some(before) = insert(&mut state.replica_sets, &namespace, &name, self) else {
             return;
         };
+
+        if let (Some(_), Some(workload)) = (&before.failure, &before.deployment) {
+            state.new_pods.end_rejection(workload, Clock::wall());
+        }
 
         // A ReplicaSet can be relabeled out of its Deployment, or recreated with the same name.
         let is_recreated = before.uid != uid;

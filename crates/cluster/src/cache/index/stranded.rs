@@ -16,6 +16,10 @@ use super::{Index, PodKey, State, WorkloadKey, get};
 /// How long before Belay observes a drain its first replacement pod can have been created.
 const OBSERVATION_LAG: SignedDuration = SignedDuration::from_secs(10);
 
+/// How long a pod that another node's drain has stranded can end holds. After that, its node is not expected to return
+/// with the current drains.
+const BATCH_DURATION: SignedDuration = SignedDuration::from_hours(1);
+
 #[derive(Default)]
 pub(super) struct Stranded {
     /// The name prefixes of the pods that have left each node.
@@ -69,6 +73,23 @@ impl State {
             .insert(name_prefix(pod));
     }
 
+    /// Returns whether a pod replaces one that has left `node` in a drain that started at `drained_since`.
+    fn replaces_pod_of(&self, pod: &PodView, node: &str, drained_since: Timestamp) -> bool {
+        let departed = self.stranded.departed.get(node);
+        drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG
+            && departed.is_some_and(|prefixes| prefixes.contains(&name_prefix(pod)))
+    }
+
+    /// Returns whether a pod was recently stranded by the drain of a node that can return. Tools that drain a batch of
+    /// nodes uncordon none of them until all are drained.
+    fn is_stranded_by_batch(&self, pod: &PodView, requested_at: Timestamp) -> bool {
+        let is_recent = requested_at.duration_since(pod.created_at) < BATCH_DURATION;
+        is_recent
+            && self.node_removals.iter().any(|(node, removal)| {
+                removal.can_return() && self.replaces_pod_of(pod, node, removal.since)
+            })
+    }
+
     /// Returns whether a pod's workload has a handover hold that was not released.
     fn is_workload_held(&self, pod: &PodView) -> bool {
         let Some(deployment) = self.deployment_of(pod) else {
@@ -81,8 +102,8 @@ impl State {
 
 impl Index {
     /// Returns the creation time of the oldest unschedulable pod of another workload that replaces a pod that left the
-    /// held pod's node. Ignores pods that were created more than `OBSERVATION_LAG` before the drain started. Returns
-    /// `None` if the node has no removal signal.
+    /// held pod's node, or another node that is being drained. Ignores pods that were created more than
+    /// `OBSERVATION_LAG` before that drain started. Returns `None` if the held pod's node has no removal signal.
     ///
     /// If the cache started after the eviction was requested, it may have missed evictions. Then a pod is also treated
     /// as a replacement if its workload has no unreleased handover hold.
@@ -95,12 +116,14 @@ impl Index {
         let removal = state.node_removals.get(&*query.node)?;
         let drained_since = removal.since.min(query.requested_at);
 
-        let departed = state.stranded.departed.get(&*query.node);
         let has_missed_evictions = cache_started_at > query.requested_at;
         let replaces_evicted_pod = |pod: &PodView| {
-            let has_departed =
-                departed.is_some_and(|prefixes| prefixes.contains(&name_prefix(pod)));
-            has_departed || (has_missed_evictions && !state.is_workload_held(pod))
+            let may_replace = has_missed_evictions
+                && drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG
+                && !state.is_workload_held(pod);
+            may_replace
+                || state.replaces_pod_of(pod, &query.node, drained_since)
+                || state.is_stranded_by_batch(pod, query.requested_at)
         };
 
         state
@@ -109,7 +132,6 @@ impl Index {
             .iter()
             .filter_map(|key| get(&state.pods, &key.namespace, &key.name))
             .filter(|pod| !query.unschedulable.contains(&*pod.uid))
-            .filter(|pod| drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG)
             .filter(|pod| replaces_evicted_pod(pod))
             .map(|pod| pod.created_at)
             .min()

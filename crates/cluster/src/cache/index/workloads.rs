@@ -4,19 +4,19 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_api::config::DefaultPolicy;
 use belay_core::workload::{Parent, ParentKind};
 use belay_decide::busy::Rule;
 use belay_decide::handover::Workload;
 use belay_decide::handover::last_pod;
 use belay_decide::hold::Facts;
-use belay_decide::node_affinity::HandoverState;
 use belay_decide::policy::{
-    DefaultPolicy, PolicyView, Protection, Trigger, evictor_matches, protection, supported,
+    BudgetEffect, PolicyView, Protection, Trigger, evictor_matches, protection,
 };
 use belay_decide::policy_status::evidence::{Evidence, Standby, Stored, Writes};
 use belay_decide::view::hold::{HoldReason, HoldView, Phase, hold_name};
 use belay_decide::view::{
-    AutoscalerView, DeploymentView, PodView, ReplicaSetView, Strategy, WorkloadKind,
+    AutoscalerView, DeploymentView, PodView, ReplicaSetView, Strategy, TemplateView, WorkloadKind,
 };
 use belay_decide::{drain, policy_status};
 use jiff::{SignedDuration, Timestamp};
@@ -95,6 +95,7 @@ pub struct SelectedWorkload<'a> {
     /// The autoscaler that controls its replica count, if any.
     pub autoscaler: Option<&'a AutoscalerView>,
     exclusive_claim: Option<&'a str>,
+    budget: BudgetEffect,
     pods: Vec<&'a PodView>,
     /// A busy rule that selects one of its pods.
     busy_rule: Option<&'a str>,
@@ -119,6 +120,11 @@ impl SelectedWorkload<'_> {
         }
     }
 
+    /// Returns the properties of the workload's pods.
+    pub fn template(&self) -> TemplateView {
+        self.deployment.template.of_pods(self.pods.iter().copied())
+    }
+
     /// Returns the input from which a policy's status is computed.
     pub fn target<'a>(
         &'a self,
@@ -138,6 +144,8 @@ impl SelectedWorkload<'_> {
             abandon_after,
             busy_rule: self.busy_rule,
             exclusive_claim: self.exclusive_claim,
+            budget: self.budget,
+            template: self.template(),
             draining,
             deployment: self.deployment,
             protection: self.protection.as_ref(),
@@ -192,7 +200,14 @@ impl State {
         let autoscaler = self
             .autoscalers
             .governing(&WorkloadKey::for_workload(deployment));
-        protection(deployment, &policies, default, autoscaler)
+        let is_covered = default.covers(deployment, self.protected_namespaces.contains(namespace));
+        protection(
+            deployment,
+            &policies,
+            &default.settings,
+            is_covered,
+            autoscaler,
+        )
     }
 
     /// Returns a pod's workload and its protection settings, or `None` if the pod is not protected.
@@ -227,6 +242,7 @@ impl State {
 
         SelectedWorkload {
             busy_rule: busy_rule.map(|rule| rule.spec.name.as_str()),
+            budget: self.budgets.effect_on(deployment, pods.len()),
             pods,
             exclusive_claim: self.exclusive_claim(deployment),
             live_holds,
@@ -285,7 +301,7 @@ impl State {
         self.surged.contains(key) || self.holds_by_workload.contains_key(key)
     }
 
-    fn replica_sets_of(&self, deployment: &DeploymentView) -> Vec<&ReplicaSetView> {
+    pub(super) fn replica_sets_of(&self, deployment: &DeploymentView) -> Vec<&ReplicaSetView> {
         let names = self
             .sets_by_deployment
             .get(deployment.uid.as_str())
@@ -337,12 +353,17 @@ impl State {
         Workload {
             deployment,
             replica_sets,
+            budget: self.budgets.effect_on(deployment, pods.len()),
             pods,
             leaving_nodes,
             node_removals,
             autoscaler: self.autoscalers.governing(&key),
             unreachable_nodes,
             exclusive_claim: self.exclusive_claim(deployment),
+            last_failure_at: self
+                .holds_of(&key)
+                .filter_map(|hold| hold.status.failed_at())
+                .max(),
         }
     }
 
@@ -437,6 +458,7 @@ impl Index {
         query(&Facts {
             opt_in_error: opt_in_error.as_deref(),
             controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
+            assumes_drain: false,
             synced,
             victim: Some(victim),
             workload: protected.as_ref().map(|(workload, _)| workload),
@@ -497,6 +519,13 @@ impl Index {
         Some(query(&selected, &workload, holds))
     }
 
+    /// Returns all Deployments and Rollouts, in any order.
+    pub fn workload_keys(&self) -> Vec<WorkloadKey> {
+        let state = self.state.read();
+        let workloads = state.deployments.values().flat_map(HashMap::values);
+        workloads.map(WorkloadKey::for_workload).collect()
+    }
+
     /// Calls `query` for each protected workload in a namespace.
     pub fn map_protected<R>(
         &self,
@@ -530,43 +559,6 @@ impl Index {
         policy_status::quota_sample(&workload).map(|pod| Arc::clone(&pod.name))
     }
 
-    /// Calls `query` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if the
-    /// workload has no holds, or only completed ones.
-    pub fn with_new_pod_holds<R>(
-        &self,
-        namespace: &str,
-        workload: &str,
-        query: impl FnOnce(&HandoverState<'_>) -> R,
-    ) -> Option<R> {
-        let state = self.state.read();
-        let holds: Vec<_> = state
-            .holds_of(&WorkloadKey::new(namespace, workload))
-            .collect();
-        let is_in_progress = holds
-            .iter()
-            .any(|hold| hold.status.phase != Phase::Completed);
-        if !is_in_progress {
-            return None;
-        }
-
-        Some(query(&HandoverState {
-            holds: &holds,
-            leaving_nodes: &state.nodes_being_removed(),
-        }))
-    }
-
-    /// Returns whether a new pod's workload is protected. Returns false if the workload is not cached yet.
-    pub fn protects_new_pod(
-        &self,
-        namespace: &str,
-        workload: &str,
-        default: &DefaultPolicy,
-    ) -> bool {
-        let state = self.state.read();
-        get(&state.deployments, namespace, workload)
-            .is_some_and(|deployment| state.protection(deployment, default).is_some())
-    }
-
     /// Returns the strategy of a new pod's workload, if Belay would hold this eviction client's evictions of its pods.
     pub fn strategy_if_held(
         &self,
@@ -577,16 +569,9 @@ impl Index {
     ) -> Option<Strategy> {
         let state = self.state.read();
         let deployment = get(&state.deployments, namespace, workload)?;
-        let selected = state.selected(deployment, default, &self.rules);
-        let settings = selected.protection?.settings;
+        let settings = state.protection(deployment, default)?.settings;
 
-        let is_supported = supported(
-            deployment,
-            &settings,
-            selected.autoscaler,
-            selected.exclusive_claim,
-        )
-        .is_ok();
+        let is_supported = state.workload(deployment).supported(&settings).is_ok();
         let would_hold = is_supported && !evictor_matches(&settings.ignore_evictors, evictor);
         would_hold.then_some(deployment.strategy)
     }

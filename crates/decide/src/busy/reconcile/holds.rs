@@ -40,6 +40,7 @@ use crate::busy::rule::{OnBusy, OnIdle, State};
 use crate::busy::state::StateReason;
 use crate::busy::time::{earliest, saturating_add};
 use crate::drain::DEFAULT_ABANDON_AFTER;
+use crate::history;
 use crate::node_removal::{self, client_deadline};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
@@ -134,9 +135,13 @@ fn is_job_finished(reason: &str) -> bool {
 }
 
 fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
-    let until = saturating_add(completed_at, input.history_ttl);
-    delete_at(until, hold, plan, input.now)
+    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let (due_at, write) = history::next_write(hold, pod_exists, input.history_ttl);
+    if input.now < due_at {
+        plan.wake(Some(due_at));
+        return Vec::new();
+    }
+    vec![write]
 }
 
 /// Deletes the hold if `time` has come, and otherwise schedules a reconcile for that time.

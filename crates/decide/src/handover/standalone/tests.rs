@@ -1,6 +1,6 @@
 use super::*;
 use crate::testing::{Scene, after, describe_plan};
-use crate::view::HoldMark;
+use crate::view::{HoldMark, Spread, Strategy};
 
 fn drained() -> Scene {
     let mut scene = Scene::crowded(Mode::Detach, 1);
@@ -29,8 +29,12 @@ fn workload_is_skipped_if_an_additional_pod_is_unwanted_or_skews_its_spread() {
             Err(Skip::OptedOut),
         ),
         (
+            drained().with(|scene| scene.deployment.handover = Some("false".into())),
+            Err(Skip::OptedOut),
+        ),
+        (
             drained().with(|scene| scene.deployment.strategy = Strategy::Recreate),
-            Err(Skip::NoSurge),
+            Err(Skip::Unsupported(Unsupported::NoSurge)),
         ),
         (
             drained().with(|scene| scene.deployment.template.is_data_store = true),
@@ -44,7 +48,10 @@ fn workload_is_skipped_if_an_additional_pod_is_unwanted_or_skews_its_spread() {
             Ok(()),
         ),
         (spread(1), Ok(())),
-        (spread(2), Err(Skip::RequiredSpread)),
+        (
+            spread(2),
+            Err(Skip::Unsupported(Unsupported::RequiredSpread)),
+        ),
     ];
     for (scene, expected) in table {
         assert_eq!(check(&scene.workload()), expected);

@@ -103,6 +103,7 @@ impl CachedRequest {
             hold: scene.holds.first(),
             opt_in_error: None,
             controller_is_stopped: false,
+            assumes_drain: false,
         };
         let request = Request {
             namespace: "shop",

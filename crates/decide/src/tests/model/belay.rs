@@ -115,6 +115,7 @@ impl World {
                     .find(|hold| hold.spec.victim_uid == *target.uid),
                 opt_in_error: None,
                 controller_is_stopped: false,
+                assumes_drain: false,
             },
             replica.memory.get(&*target.uid),
             now,
@@ -292,7 +293,7 @@ impl World {
                     (stored.status, stored.resource_version) = (status, version);
                 }
             }
-            Action::DeleteHold { hold } => {
+            Action::DeleteHold { hold } | Action::ArchiveHold { hold, .. } => {
                 let holds = &mut self.api.holds;
                 let Some(index) = holds.iter().position(|candidate| {
                     matches_ref(&hold, &candidate.uid, &candidate.resource_version)

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use super::Config;
 use crate::handover::Workload;
 use crate::node_removal::NodeRemoval;
+use crate::policy::BudgetEffect;
 use crate::testing::{cordoned_long_ago, deployment};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
@@ -242,6 +243,8 @@ impl ClusterState {
             node_removals: cordons.chain(signals).collect(),
             autoscaler: None,
             exclusive_claim: None,
+            budget: BudgetEffect::None,
+            last_failure_at: None,
             unreachable_nodes: BTreeSet::new(),
         };
         if reversed {

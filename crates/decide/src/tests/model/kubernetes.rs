@@ -78,7 +78,7 @@ impl World {
             holds: &holds,
             leaving_nodes: &self.api.cordoned,
         };
-        let avoid = node_affinity::nodes_to_avoid(&workload)
+        let avoid = node_affinity::nodes_to_avoid(&workload, |_| false)
             .into_iter()
             .collect();
         let view = PodView {

@@ -40,7 +40,12 @@ async fn values_decide_whether_a_pod_is_held() {
         (Some(&*unselected), false),
     ] {
         let explainer = explainer(DUMP, values);
-        let report = json!(explainer.pod("shop", POD).await.unwrap());
+        let report = json!(
+            explainer
+                .pod("shop", "checkout-5b8f7c9d64-h2vlr")
+                .await
+                .unwrap()
+        );
         assert_eq!(report["eviction"]["held"], is_held, "{report:#}");
         let unread = report["unread"].to_string();
         assert!(
@@ -144,6 +149,38 @@ async fn budget_denial_of_an_unready_pod_is_qualified() {
                 .unwrap()
                 .contains("unready"),
             is_qualified,
+            "{report:#}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn list_previews_which_workloads_the_values_protect() {
+    let excluded = "evictionHold: {defaultPolicy: {enabled: true, exclude: [{matchExpressions: [{key: none, \
+                    operator: DoesNotExist}]}]}}";
+    let table = [
+        (
+            "evictionHold: {defaultPolicy: {enabled: true}}",
+            true,
+            "DefaultPolicy",
+        ),
+        ("evictionHold: {}", false, "NotOptedIn"),
+        (excluded, false, "Excluded"),
+        (
+            "evictionHold: {excludedNamespaces: [shop]}",
+            false,
+            "NamespaceExcluded",
+        ),
+    ];
+    for (values, protected, reason) in table {
+        let report = json!(explainer(DUMP, Some(values)).workloads(None).await.unwrap());
+        let mut rows = report["workloads"].as_array().unwrap().iter();
+        let row = rows
+            .find(|row| row["workload"] == "Deployment/shop/web")
+            .unwrap();
+        assert_eq!(
+            (&row["protected"], &row["reason"]),
+            (&json!(protected), &json!(reason)),
             "{report:#}"
         );
     }

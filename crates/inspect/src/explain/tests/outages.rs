@@ -79,7 +79,7 @@ async fn outage_overrides_the_protected_condition() {
     ];
     for (responses, reason, held, expected) in table {
         let api = cluster(&[three_pods(), vec![policy("Scale")], responses].concat()).await;
-        let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
+        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB).await;
         let (json, text) =
             render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
         assert_eq!(json["conditions"][2]["reason"], reason, "{text}");
@@ -137,7 +137,7 @@ async fn renewed_lease_is_held_even_if_the_local_clock_is_fast() {
 }
 
 #[tokio::test]
-async fn protected_is_true_only_if_the_policy_confirms_the_dry_runs() {
+async fn protected_is_true_unless_the_policy_reports_a_rejected_dry_run() {
     let table = [
         (
             "False",
@@ -146,8 +146,8 @@ async fn protected_is_true_only_if_the_policy_confirms_the_dry_runs() {
             "False",
             "Not protected, although",
         ),
-        ("Unknown", "NotChecked", 1, "Unknown", "Opted in by"),
-        ("True", "Protected", 0, "Unknown", "does not confirm"),
+        ("Unknown", "NotChecked", 1, "True", "Protected by"),
+        ("True", "Protected", 0, "True", "Protected by"),
     ];
     for (status, reason, generation, expected_status, expected) in table {
         let (_, Reply::Json(mut policies)) = policy("Scale") else {
@@ -156,7 +156,7 @@ async fn protected_is_true_only_if_the_policy_confirms_the_dry_runs() {
         policies["items"][0]["status"] = json!({"conditions": [{"type": "Protected", "status": status, "reason": reason,
             "message": "web: denied", "observedGeneration": generation, "lastTransitionTime": ago(1)}]});
         let api = cluster(&[three_pods(), vec![(POLICIES, Reply::Json(policies))]].concat()).await;
-        let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
+        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB).await;
         let (json, text) =
             render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
         assert_eq!(json["conditions"][2]["status"], expected_status, "{text}");

@@ -104,7 +104,7 @@ async fn protected_pod_is_held_if_cache_is_stale() {
             "protected, cache is current",
             Some(stored_pod(without_rule)),
             live(stored_pod(without_rule)),
-            "Hold AwaitingRestart",
+            "Hold AwaitingDetach",
         ),
     ] {
         let api = api(&replies).await;
@@ -129,7 +129,7 @@ async fn held_pod_cached_as_unready_is_not_rechecked() {
     let webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_deployment();
     let (decision, response) = webhook.evict(EVICTION).await;
-    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
+    assert_eq!(decision, "Hold AwaitingDetach", "{response}");
     let flapping = stored_pod(|pod| {
         without_rule(pod);
         unready(pod);
@@ -199,7 +199,7 @@ async fn eviction_waits_for_caches_to_sync() {
         pods.mark_absent();
     };
     let ((decision, response), ()) = tokio::join!(webhook.evict(EVICTION), finish_sync);
-    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
+    assert_eq!(decision, "Hold AwaitingDetach", "{response}");
 }
 
 /// Returns a watch that has synced and then lost its connection.
@@ -383,5 +383,5 @@ async fn handover_starts_if_the_policy_is_cached_during_the_request() {
         webhook.protect(&spec);
     };
     let ((decision, response), ()) = tokio::join!(webhook.evict(EVICTION), catch_up);
-    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
+    assert_eq!(decision, "Hold AwaitingDetach", "{response}");
 }

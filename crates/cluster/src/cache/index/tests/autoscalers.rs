@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ScalerKind::{HorizontalPodAutoscaler, ScaledObject};
-use belay_decide::policy::DefaultPolicy;
+use belay_api::config::DefaultPolicy;
 
 use super::*;
 

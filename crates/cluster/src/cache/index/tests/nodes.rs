@@ -1,8 +1,9 @@
 //! Tests for nodes that are being removed, and the workloads they affect.
 
+use belay_api::config::DefaultPolicy;
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::node_removal::Signals;
-use belay_decide::policy::{DefaultPolicy, Settings, Trigger};
+use belay_decide::policy::{Settings, Trigger};
 use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
@@ -20,6 +21,7 @@ fn later(seconds: i64) -> Timestamp {
 fn tainted(name: &str, taint: &str, seconds: i64) -> ObservedNode {
     let mut node = node(name, false);
     node.view.taints.push(taint.into());
+    node.view.excluding_taints.push(taint.into());
     ObservedNode {
         at: later(seconds),
         ..node
@@ -65,8 +67,8 @@ fn starts_on_node_removal() -> DefaultPolicy {
         ..Settings::default()
     };
     DefaultPolicy {
-        enabled: true,
         namespaces: vec!["*".into()],
+        exclude: Vec::new(),
         settings,
     }
 }
@@ -242,14 +244,14 @@ fn replacement_pod_query_lists_nodes_being_removed() {
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
     let mut handover_hold = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     handover_hold.spec.workload = WorkloadRef::deployment("x", "u");
+    handover_hold.spec.victim_node = "a".into();
     sink.apply(handover_hold);
-    assert_eq!(
-        index.with_new_pod_holds("n", "x", |workload| workload
-            .leaving_nodes
-            .iter()
-            .eq(&["b"])),
-        Some(true)
-    );
+
+    let nodes_to_avoid =
+        |pod| index.nodes_to_avoid("n", "x", &serde_json::from_value(pod).unwrap());
+    let tolerant = serde_json::json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
+    assert_eq!(nodes_to_avoid(tolerant), ["a", "b"]);
+    assert_eq!(nodes_to_avoid(serde_json::json!({})), ["a"]);
 }
 
 #[test]

@@ -9,13 +9,14 @@ fn at(second: i64) -> Timestamp {
 }
 
 #[test]
-fn only_the_replacement_of_a_pod_from_the_same_node_is_stranded() {
+fn only_the_replacement_of_a_pod_from_a_drained_node_is_stranded() {
     // The evicted pod and its node, the unschedulable pod and its creation, the start of the cache, and the result.
     let table = [
         (("db-0", "a"), ("db-0", 105), 0, true),
         (("api-7d9f-x", "a"), ("api-7d9f-y", 105), 0, true),
         (("api-7d9f-x", "a"), ("api-7d9f-y", 50), 0, false),
-        (("api-7d9f-x", "b"), ("api-7d9f-y", 105), 0, false),
+        (("api-7d9f-x", "b"), ("api-7d9f-y", 105), 0, true),
+        (("api-7d9f-x", "d"), ("api-7d9f-y", 105), 0, false),
         (("api-7d9f-x", "a"), ("batch-y", 105), 0, false),
         (("api-7d9f-x", "a"), ("batch-y", 105), 110, true),
         (("web-7d9f-x", "a"), ("web-7d9f-y", 105), 0, false),

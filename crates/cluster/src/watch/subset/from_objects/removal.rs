@@ -60,6 +60,7 @@ impl From<&Node> for NodeSubset {
             .iter()
             .map(|taint| Taint {
                 key: taint.key.clone(),
+                effect: taint.effect.clone(),
             })
             .collect();
         let conditions = node.status.conditions.iter().map(node_condition).collect();
@@ -96,8 +97,9 @@ pub fn budget(budget: &PodDisruptionBudget) -> policy::PodDisruptionBudget {
         metadata: object_meta(metadata),
         spec: Some(policy::PodDisruptionBudgetSpec {
             selector: spec.selector.as_ref().map(label_selector),
+            min_available: spec.min_available.as_ref().map(super::int_or_string),
+            max_unavailable: spec.max_unavailable.as_ref().map(super::int_or_string),
             unhealthy_pod_eviction_policy: non_empty(&spec.unhealthy_pod_eviction_policy),
-            ..<_>::default()
         }),
         status: Some(policy::PodDisruptionBudgetStatus {
             disruptions_allowed: Some(status.disruptions_allowed),

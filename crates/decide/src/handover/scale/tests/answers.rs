@@ -17,6 +17,7 @@ pub(super) fn answer(stage: &Stage) -> Answer {
         hold: stage.holds.iter().find(|hold| hold.spec.victim_name == "a"),
         opt_in_error: None,
         controller_is_stopped: false,
+        assumes_drain: false,
     };
     let request = Request {
         namespace: "shop",

@@ -13,7 +13,7 @@ use crate::drain::{LocalHoldState, Moment};
 use crate::handover::{HandoverRules, LivePod};
 use crate::hold::{self, Facts, Request, Rules};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
-use crate::policy::{self, DefaultPolicy, Mode};
+use crate::policy::{self, Mode};
 use crate::testing::{NEW, OLD, START, Scene, after, pod, replica_set, runner};
 use crate::view::{DeploymentStatus, PodPhase, ScaleDownMark, Starting, Startup};
 
@@ -295,11 +295,8 @@ impl World {
             on_blocked: self.case.on_blocked,
             ..Settings::default()
         };
-        let default = DefaultPolicy {
-            settings,
-            ..DefaultPolicy::default()
-        };
-        self.scene.protection = policy::protection(&self.scene.deployment, &[], &default, None);
+        self.scene.protection =
+            policy::protection(&self.scene.deployment, &[], &settings, false, None);
         let (scene, rules) = (&self.scene, HandoverRules::default());
         let (workload, live) = (
             scene.workload(),

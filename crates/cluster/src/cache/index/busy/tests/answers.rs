@@ -240,7 +240,7 @@ fn busy_and_handover_holds_are_indexed_separately() {
         };
         cluster.index.with_workload(
             &key,
-            &belay_decide::policy::DefaultPolicy::default(),
+            &belay_api::config::DefaultPolicy::default(),
             |_, _, holds| names(holds),
         )
     };

@@ -16,6 +16,7 @@ use crate::handover::{LivePod, Workload};
 use crate::hold::{Facts, Request, Rules, decide};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
+use crate::policy::BudgetEffect;
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::after;
 use crate::view::hold::{
@@ -108,6 +109,8 @@ impl CachedState {
                 .collect(),
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
+            budget: BudgetEffect::None,
+            last_failure_at: None,
             unreachable_nodes: BTreeSet::new(),
         })
     }
@@ -171,6 +174,7 @@ impl World {
                         .find(|hold| hold.spec.victim_uid == *target.uid),
                     opt_in_error: None,
                     controller_is_stopped: false,
+                    assumes_drain: false,
                 };
                 let (name, uid) = (&*target.name, Some(&*target.uid));
                 let request = Request {

@@ -1,0 +1,95 @@
+//! The rules that apply only under the default policy, whose workloads have owners who may not know of Belay.
+//!
+//! It holds an eviction only to keep a workload's last available pod during a drain, or to open a `minAvailable` budget.
+//! [`crate::policy::supported`] decides which workloads it skips.
+//!
+//! Webhook replicas need no coordination. They see the changes of nodes in the same order, and decide only after they
+//! have seen the signal on the pod's own node. The request for the pod whose node got its signal last therefore finds no
+//! other pod on a node without one.
+
+#[cfg(test)]
+mod tests;
+
+use jiff::Timestamp;
+
+use super::situation::Workload;
+use crate::answer::Allowed;
+use crate::evictors::KARPENTER;
+use crate::policy::{BudgetEffect, Settings};
+use crate::view::PodView;
+
+/// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
+pub fn exemption(
+    workload: &Workload<'_>,
+    settings: &Settings,
+    pod: &PodView,
+    now: Timestamp,
+) -> Option<Allowed> {
+    if settings.is_default_policy() && !workload.has_removal_signal(pod) {
+        return Some(Allowed::NoRemovalSignal);
+    }
+    exemption_in_drain(workload, settings, pod, now)
+}
+
+/// Like [`exemption`], but assumes that the pod's node is being drained.
+pub fn exemption_in_drain(
+    workload: &Workload<'_>,
+    settings: &Settings,
+    pod: &PodView,
+    now: Timestamp,
+) -> Option<Allowed> {
+    if !settings.is_default_policy() {
+        return None;
+    }
+
+    let remains = |other: &PodView| {
+        other.node != pod.node
+            && workload.is_stable_node(other.node.as_deref())
+            && other.is_available(workload.deployment.min_ready_seconds, now)
+            && !other.is_detached()
+            && !other.shutdown.is_evicted
+    };
+    reason_to_allow(workload.budget, workload.active_pods().any(remains))
+}
+
+/// Returns why an eviction in a drain needs no handover. `has_other_pod` is whether an available pod of the workload
+/// runs on a node without a removal signal.
+pub fn reason_to_allow(budget: BudgetEffect, has_other_pod: bool) -> Option<Allowed> {
+    match budget {
+        BudgetEffect::KeepsLastPod | BudgetEffect::Forbids => Some(Allowed::LeftToBudget),
+        BudgetEffect::NeedsExtraPod => None,
+        BudgetEffect::None | BudgetEffect::Unknown => {
+            has_other_pod.then_some(Allowed::OtherPodAvailable)
+        }
+    }
+}
+
+/// Returns whether the pod's hold ends as soon as it stalls, even if the pod is the last.
+///
+/// Many eviction clients give up after a few minutes. Karpenter does not, and its new nodes can have a bad image.
+pub(super) fn must_progress(workload: &Workload<'_>, settings: &Settings, pod: &PodView) -> bool {
+    let removal = pod
+        .node
+        .as_deref()
+        .and_then(|node| workload.node_removals.get(node));
+    let is_by_karpenter = removal.is_some_and(|removal| removal.tainted_by == Some(&KARPENTER));
+    settings.is_default_policy() && !is_by_karpenter
+}
+
+/// Returns whether another handover of the workload has failed since this pod's eviction was requested. A second attempt
+/// would only delay the drain again.
+pub(super) fn follows_failure(
+    workload: &Workload<'_>,
+    settings: &Settings,
+    requested_at: Timestamp,
+) -> bool {
+    settings.is_default_policy() && workload.last_failure_at.is_some_and(|at| at > requested_at)
+}
+
+/// Returns whether another pod would exceed `maxSurge`, as it can during a stalled rollout.
+pub(super) fn lacks_surge_capacity(workload: &Workload<'_>, settings: &Settings) -> bool {
+    let deployment = workload.deployment;
+    let replicas = deployment.replicas.unsigned_abs();
+    let limit = replicas.saturating_add(deployment.strategy.max_surge_pods(replicas));
+    settings.is_default_policy() && workload.active_pods().count() >= limit as usize
+}

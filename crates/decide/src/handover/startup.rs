@@ -1,0 +1,87 @@
+//! Estimates how long a workload's pods need to start, from a pod that is ready.
+//!
+//! A pod that waits for a leader's lock becomes ready only after the leader has stopped. That wait must not become the
+//! estimate, or each handover of such a workload would stall for longer than the one before.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::situation::Workload;
+use crate::view::hold::HoldView;
+use crate::view::{PodView, Startup};
+
+/// A longer time to become ready more likely shows a lock or a later failure of the readiness probe than a startup.
+const LONGEST_STARTUP: SignedDuration = SignedDuration::from_mins(5);
+
+/// The shortest time for which a running pod must be unready to be treated as a standby.
+const MIN_STANDBY_TIME: SignedDuration = SignedDuration::from_secs(10);
+
+/// Returns how long a new pod can need to become ready alongside `ready_pod`. A workload with a standby gets no time.
+pub(super) fn expected(
+    workload: &Workload<'_>,
+    ready_pod: &PodView,
+    now: Timestamp,
+) -> SignedDuration {
+    if has_standby(workload, now) {
+        return SignedDuration::ZERO;
+    }
+    allowance(workload, Some(ready_pod))
+}
+
+/// Returns whether at most one pod is ready, and another has run without an error for longer than a startup.
+pub(crate) fn has_standby(workload: &Workload<'_>, now: Timestamp) -> bool {
+    let mut ready = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since.is_some());
+    let (leader, None) = (ready.next(), ready.next()) else {
+        return false;
+    };
+
+    let limit = allowance(workload, leader).max(MIN_STANDBY_TIME);
+    let is_standby = |pod: &PodView| {
+        let is_long_unready = pod
+            .unready_since
+            .is_some_and(|since| now.duration_since(since) > limit);
+        let is_same_revision = leader.is_none_or(|leader| leader.replica_set == pod.replica_set);
+        is_same_revision && pod.problem.is_none() && is_long_unready
+    };
+    workload.active_pods().any(is_standby)
+}
+
+/// Returns twice the startup of `ready_pod`, or what the probes declare if that startup is unknown.
+fn allowance(workload: &Workload<'_>, ready_pod: Option<&PodView>) -> SignedDuration {
+    match ready_pod.and_then(|pod| observed(workload, pod)) {
+        Some(startup) if startup <= LONGEST_STARTUP => startup * 2,
+        Some(_) => SignedDuration::ZERO,
+        None => {
+            SignedDuration::from_secs(workload.deployment.template.declared_startup_seconds.into())
+        }
+    }
+}
+
+fn observed(workload: &Workload<'_>, pod: &PodView) -> Option<SignedDuration> {
+    let Startup::Took(seconds) = pod.startup else {
+        return None;
+    };
+
+    let startup = SignedDuration::from_secs(seconds.into());
+    let after_failure = workload
+        .last_failure_at
+        .and_then(|failed_at| time_to_ready_after(pod, failed_at));
+    Some(after_failure.map_or(startup, |time| time.min(startup)))
+}
+
+/// Returns how long after `time` a pod became ready, if it existed and was not ready at that time.
+fn time_to_ready_after(pod: &PodView, time: Timestamp) -> Option<SignedDuration> {
+    let ready_since = pod.ready_since?;
+    (pod.created_at <= time && time <= ready_since).then(|| ready_since.duration_since(time))
+}
+
+/// Returns whether a failed hold corrects the startup of a running pod, so that it must remain in the cache.
+pub(super) fn depends_on(workload: &Workload<'_>, hold: &HoldView) -> bool {
+    let Some(failed_at) = hold.status.failed_at() else {
+        return false;
+    };
+    workload
+        .active_pods()
+        .any(|pod| time_to_ready_after(pod, failed_at).is_some())
+}

@@ -1,0 +1,140 @@
+use json_patch::PatchOperation;
+
+use super::*;
+use crate::testing::{Scene, after};
+use crate::view::{IntOrPercent, Startup};
+
+fn server() -> Value {
+    json!({
+        "metadata": {},
+        "spec": {"terminationGracePeriodSeconds": 30, "containers": [{"ports": [{"containerPort": 80}]}]},
+    })
+}
+
+fn patched(pod: &Value) -> Value {
+    let operations = patch(&serde_json::from_value(pod.clone()).unwrap(), 5);
+    let operations: Vec<_> = operations.into_iter().map(PatchOperation::Add).collect();
+    let mut pod = pod.clone();
+    json_patch::patch(&mut pod, &operations).unwrap();
+    pod
+}
+
+fn add_container(pod: &mut Value, container: Value) {
+    pod["spec"]["containers"]
+        .as_array_mut()
+        .unwrap()
+        .push(container);
+}
+
+#[test]
+fn containers_without_a_hook_get_the_sleep_and_the_grace_period_is_raised_once() {
+    let sleep = json!({"sleep": {"seconds": 5}});
+    let own_hook = json!({"exec": {"command": ["flush"]}});
+    let mut pod = server();
+    add_container(&mut pod, json!({"lifecycle": {"preStop": own_hook}}));
+    add_container(&mut pod, json!({"lifecycle": {"postStart": own_hook}}));
+
+    let mut pod = patched(&pod);
+    assert_eq!(patched(&pod), pod);
+
+    // Another webhook adds a sidecar, and the API server reinvokes Belay.
+    add_container(&mut pod, json!({}));
+    let pod = patched(&pod);
+
+    let containers = pod["spec"]["containers"].as_array().unwrap();
+    let hooks: Vec<_> = containers
+        .iter()
+        .map(|it| &it["lifecycle"]["preStop"])
+        .collect();
+    assert_eq!(hooks, [&sleep, &own_hook, &sleep, &sleep]);
+    assert_eq!(containers[2]["lifecycle"]["postStart"], own_hook);
+    assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 35);
+}
+
+#[test]
+fn annotation_that_was_copied_into_a_template_does_not_skip_the_raise() {
+    let mut pod = server();
+    pod["metadata"]["annotations"] = json!({PRE_STOP_SECONDS: "60"});
+    let pod = patched(&pod);
+
+    assert_eq!(pod["metadata"]["annotations"][PRE_STOP_SECONDS], "5");
+    assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 35);
+}
+
+#[test]
+fn pod_that_has_a_hook_or_must_exit_promptly_is_unchanged() {
+    let specs = [
+        json!({"terminationGracePeriodSeconds": 9}),
+        json!({"hostNetwork": true}),
+        json!({"resourceClaims": [{"name": "gpu"}]}),
+        json!({"containers": [{"ports": [{"containerPort": 80, "hostPort": 80}]}]}),
+        json!({"containers": [{"resources": {"limits": {"nvidia.com/gpu": "1"}}}]}),
+        json!({"containers": [{"ports": [{}], "lifecycle": {"preStop": {"httpGet": {}}}}, {}]}),
+    ];
+    for spec in specs {
+        let mut pod = server();
+        json_patch::merge(&mut pod["spec"], &spec);
+        assert_eq!(patched(&pod), pod, "{spec}");
+    }
+}
+
+#[test]
+fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
+    type Change = fn(&mut Scene);
+    let table: [(&str, Change, Option<u32>); 8] = [
+        ("an ordinary server", |_| {}, Some(5)),
+        (
+            "disabled",
+            |scene| scene.settings().pre_stop_seconds = 0,
+            None,
+        ),
+        (
+            "Recreate",
+            |scene| scene.deployment.strategy = Strategy::Recreate,
+            None,
+        ),
+        (
+            "a data store",
+            |scene| scene.deployment.template.is_data_store = true,
+            None,
+        ),
+        (
+            "a writable volume",
+            |scene| scene.deployment.template.has_writable_volume = true,
+            None,
+        ),
+        (
+            "no surge under the default policy",
+            |scene| {
+                scene.settings().consent = Consent::Default;
+                scene.deployment.strategy = Strategy::RollingUpdate {
+                    max_surge: IntOrPercent::Int(0),
+                    max_unavailable: IntOrPercent::Int(1),
+                };
+            },
+            None,
+        ),
+        (
+            "a starting pod",
+            |scene| scene.add_pod("new").unready_since = Some(after(-5)),
+            Some(5),
+        ),
+        (
+            "a standby",
+            |scene| scene.add_pod("standby").unready_since = Some(after(-60)),
+            None,
+        ),
+    ];
+    for (name, change, expected) in table {
+        let mut scene = Scene::quiet();
+        scene.victim().startup = Startup::Took(3);
+        change(&mut scene);
+
+        let settings = scene.settings().clone();
+        assert_eq!(
+            seconds(&scene.workload(), &settings, scene.now),
+            expected,
+            "{name}"
+        );
+    }
+}
