@@ -32,11 +32,16 @@ pub struct Descheduler {
 
 impl Descheduler {
     /// Builds the descheduler if necessary, and starts it. Every `interval`, it checks for pods of this namespace on
-    /// nodes with a taint of this key.
+    /// nodes with a taint of this key, and evicts at most `limit`.
     ///
     /// # Errors
     /// If it cannot be built or started.
-    pub async fn start(ns: &Namespace, taint: &str, interval: Duration) -> anyhow::Result<Self> {
+    pub async fn start(
+        ns: &Namespace,
+        taint: &str,
+        interval: Duration,
+        limit: Option<usize>,
+    ) -> anyhow::Result<Self> {
         let cluster = ns.cluster();
         let program = tokio::task::spawn_blocking(programs::descheduler)
             .await
@@ -44,8 +49,11 @@ impl Descheduler {
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
         let work_dir = cluster.control_plane().work_dir();
         let policy = work_dir.join(format!("descheduler-{}.yaml", ns.name()));
-        std::fs::write(&policy, descheduler_policy(ns.name(), taint).to_string())
-            .with_context(|| format!("cannot write {}", policy.display()))?;
+        std::fs::write(
+            &policy,
+            descheduler_policy(ns.name(), taint, limit).to_string(),
+        )
+        .with_context(|| format!("cannot write {}", policy.display()))?;
         // Failure reports include the logs in this directory.
         let log = work_dir
             .join("logs/pods")
@@ -99,11 +107,12 @@ impl Descheduler {
 }
 
 /// Returns the DeschedulerPolicy as JSON, which is valid YAML.
-fn descheduler_policy(namespace: &str, taint: &str) -> serde_json::Value {
+fn descheduler_policy(namespace: &str, taint: &str, limit: Option<usize>) -> serde_json::Value {
     let plugin = "RemovePodsViolatingNodeTaints";
     json!({
         "apiVersion": "descheduler/v1alpha2",
         "kind": "DeschedulerPolicy",
+        "maxNoOfPodsToEvictTotal": limit,
         "profiles": [{
             "name": "taints",
             "pluginConfig": [

@@ -8,6 +8,7 @@ mod busy;
 mod busy_support;
 mod certificates;
 mod cost;
+mod default_policy;
 mod detach;
 mod differential;
 mod drain;

@@ -87,7 +87,7 @@ fn descheduler_retries_in_its_next_cycle() {
             .ok()
             .await?;
         let gate = scene.web.block_readiness();
-        let descheduler = Descheduler::start(ns, TAINT, INTERVAL).await?;
+        let descheduler = Descheduler::start(ns, TAINT, INTERVAL, None).await?;
         wait_for_denied_retry(ns).await?;
         gate.open();
         let final_pods = ns

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use belay_e2e::availability::Availability;
 use belay_e2e::karpenter::{Consolidation, Karpenter, Pool};
 use belay_e2e::world::{Namespace, Workload, test_on};
 use kube::ResourceExt;
@@ -30,15 +31,28 @@ enum Disruption {
     Expiry,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Protection {
+    None,
+    Annotation,
+    DefaultPolicy,
+}
+
 /// Fills `nodes` nodes with Deployments of one replica.
-async fn fill(ns: &Namespace, nodes: usize) -> anyhow::Result<Vec<Workload>> {
+async fn fill(
+    ns: &Namespace,
+    nodes: usize,
+    protection: Protection,
+) -> anyhow::Result<Vec<Workload>> {
     let mut workloads = Vec::new();
     for number in 0..nodes * PODS_PER_NODE {
-        let web = ns
+        let mut web = ns
             .web(&format!("web-{number}"))
             .grace(1)
-            .ready_after(STARTUP)
-            .annotation("belay.dev/handover", "Auto");
+            .ready_after(STARTUP);
+        if protection == Protection::Annotation {
+            web = web.annotation("belay.dev/handover", "Auto");
+        }
         let web = web.edit(|deployment| {
             let spec = deployment.spec.template.spec.get_or_insert_default();
             spec.containers[0].resources =
@@ -79,12 +93,16 @@ async fn thin_out(
 }
 
 /// Returns how many nodes Karpenter launches for the disruption. Fails if a workload is handed over twice.
-fn run(disruption: Disruption, has_belay: bool) -> usize {
+fn run(disruption: Disruption, protection: Protection) -> usize {
+    let has_belay = protection != Protection::None;
     let (cluster, mut launched) = (cluster(), 0);
     test_on(&cluster, "launches", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         if has_belay {
-            cluster.install_belay(json!({})).await?;
+            let policy = json!({"enabled": protection == Protection::DefaultPolicy});
+            cluster
+                .install_belay(json!({"evictionHold": {"defaultPolicy": policy}}))
+                .await?;
         }
         let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         let (before, after, moved) = match disruption {
@@ -92,11 +110,15 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
             Disruption::Drift => (2, 2, 6..=6),
             Disruption::Expiry => (1, 1, 3..=3),
         };
-        let mut workloads = fill(ns, before).await?;
+        let mut workloads = fill(ns, before, protection).await?;
         let old = pool.wait_until_initialized(before, PATIENCE).await?;
         let initial = launches(ns)?;
         if let Disruption::Consolidation = disruption {
             workloads = thin_out(ns, workloads, &old).await?;
+        }
+        let mut availabilities = Vec::new();
+        for workload in &workloads {
+            availabilities.push(Availability::watch(ns, workload.name()).await?);
         }
         // The default budget allows one node at a time. Immediate consolidation would move pods off an extra node.
         patch_pool(
@@ -140,6 +162,9 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
         .await?;
         launched = launches(ns)? - initial;
         if has_belay {
+            for availability in &availabilities {
+                availability.ensure_never_fewer_than(1)?;
+            }
             let holds = holds(ns).await?;
             let mut names: Vec<String> = holds
                 .iter()
@@ -161,10 +186,15 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
 }
 
 fn compare(disruption: Disruption, expected: usize) {
-    let launched = [run(disruption, false), run(disruption, true)];
+    let protections = [
+        Protection::None,
+        Protection::Annotation,
+        Protection::DefaultPolicy,
+    ];
+    let launched = protections.map(|protection| run(disruption, protection));
     assert_eq!(
-        launched, [expected; 2],
-        "{disruption:?}: the launches without and with Belay"
+        launched, [expected; 3],
+        "{disruption:?}: the launches with {protections:?}"
     );
 }
 

@@ -456,6 +456,21 @@ pub(super) static STAGES: &[Stage] = &[
         ]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
+    suite(
+        "default-policy",
+        Tier::Extended,
+        260,
+        &["default_policy::"],
+        [1, 5, 90],
+    ),
+    suite(
+        "mass-drain",
+        Tier::Release,
+        600,
+        &["default_policy::load::"],
+        [1, 1, 200],
+    )
+    .subject(&["tests/suites/default_policy/load.rs"]),
     suite("busy", Tier::Release, 200, &["busy::"], [1, 1, 50]).subject(&[
         "crates/cleanup/",
         "crates/controllers/src/busy",
@@ -483,13 +498,17 @@ pub(super) static STAGES: &[Stage] = &[
         "descheduler",
         Tier::Release,
         100,
-        &["handover::evictors::descheduler_"],
+        &[
+            "handover::evictors::descheduler_",
+            "default_policy::descheduler::",
+        ],
         [1, 1, 50],
     )
     .needs(&[Need::Descheduler, Need::KedaCrd])
     .subject(&[
         "tests/go/descheduler/",
         "tests/src/descheduler",
+        "tests/suites/default_policy/descheduler.rs",
         "tests/suites/handover/evictors.rs",
     ]),
     // The Kustomize in kubectl 1.34 cannot run Helm 4.

@@ -1,0 +1,12 @@
+//! Compares drains under the default policy with the same drains without Belay.
+//!
+//! Each scenario runs in two namespaces of one cluster. The API server does not call Belay for one of them.
+
+mod comparison;
+mod descheduler;
+mod history;
+mod load;
+mod new_pods;
+mod replicas;
+mod selection;
+mod stalls;
