@@ -181,32 +181,28 @@ async fn forbidden_kind_is_reported_and_holds_still_work(
     ns: &Namespace,
     belay: &Belay,
 ) -> anyhow::Result<()> {
-    for name in ["belay-planner", "belay-controller"] {
-        let role = ns.get("clusterrole", name).await?;
-        let rules = role["rules"].as_array().into_iter().flatten();
-        let rules: Vec<_> = rules
-            .filter(|rule| rule["apiGroups"] != json!(["policy"]))
-            .collect();
-        let patch = format!("--patch={}", json!({"rules": rules}));
-        ns.kubectl([
-            "patch",
-            "clusterrole",
-            name,
-            "--type=merge",
-            "--field-manager=helm",
-            &patch,
-        ])
-        .ok()
-        .await?;
-    }
+    let role = ns.get("clusterrole", "belay-planner").await?;
+    let rules = role["rules"].as_array().into_iter().flatten();
+    let rules: Vec<_> = rules
+        .filter(|rule| rule["apiGroups"] != json!(["node.k8s.io"]))
+        .collect();
+    let patch = format!("--patch={}", json!({"rules": rules}));
+    ns.kubectl([
+        "patch",
+        "clusterrole/belay-planner",
+        "--type=merge",
+        "--field-manager=helm",
+        &patch,
+    ])
+    .ok()
+    .await?;
     // The API server does not check permissions again for a running watch. A new leader starts new watches, so transfer
     // the leadership.
     transfer_leadership(ns, belay).await?;
     ns.eventually("the plan reports the unreadable kind", SOON, async || {
         let unread = &published(ns).await?["unread"][0];
         ensure!(
-            unread["kind"] == "PodDisruptionBudget"
-                && unread.to_string().contains("missing permission"),
+            unread["kind"] == "RuntimeClass" && unread.to_string().contains("missing permission"),
             "{unread}"
         );
         Ok(())
