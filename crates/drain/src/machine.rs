@@ -20,33 +20,45 @@ mod marks;
 mod node_return;
 mod node_run;
 mod nodes;
+mod observed;
 mod outages;
+mod outbox;
 mod overrides;
+mod own_pods;
 mod pause;
 mod peers;
 mod pre_pulls;
 mod recheck;
 mod replacements;
 mod requests;
+mod run_record;
 mod sandboxes;
+mod state;
 mod summarize;
+mod updates;
 
 use std::collections::BTreeMap;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use self::closing::Closing;
 use self::context::Context;
 use self::dispatch::Dispatcher;
 use self::node_run::{NodeRun, Phase};
 use self::pre_pulls::PrePulls;
+use self::state::State;
 use crate::event::WaitMessage;
 use crate::progress::{Record, Step};
 use crate::proposal::Proposal;
-use crate::protocol::{Action, Observation, Stop};
+use crate::protocol::{Action, Observation, Outcome, Stop};
 
 pub(crate) struct Machine<'a> {
-    cx: Context<'a>,
+    state: State<'a>,
+    steering: Steering,
+}
+
+/// The parts that decide what happens next.
+struct Steering {
     /// The selected nodes, in the order of the proposal.
     nodes: Vec<NodeRun>,
     dispatcher: Dispatcher,
@@ -66,61 +78,33 @@ struct Shown {
 impl<'a> Machine<'a> {
     /// `run_id` must differ from that of any other run.
     pub(crate) fn new(proposal: &'a Proposal, run_id: String, now: Timestamp) -> Self {
-        let cx = Context::new(proposal, run_id, now);
-        let nodes = proposal
-            .plan
-            .nodes
-            .iter()
-            .map(|name| NodeRun::new(&cx, name))
-            .collect();
-
-        Self {
-            nodes,
-            cx,
+        let mut state = State::new(proposal, run_id, now);
+        let cx = state.context();
+        let names = proposal.plan.nodes.iter();
+        let steering = Steering {
+            nodes: names.map(|name| NodeRun::new(&cx, name)).collect(),
             dispatcher: Dispatcher::new(now),
             pre_pulls: PrePulls::default(),
             closing: None,
             shown: BTreeMap::new(),
-        }
+        };
+        Self { state, steering }
     }
 
     /// Returns what to do now. Call it after observations, and several times per second, until [`Action::Exit`].
     pub(crate) fn step(&mut self, observations: Vec<Observation>, now: Timestamp) -> Vec<Action> {
-        // The times of requests show whether a response is from after an event, so they must increase.
-        self.cx.now = now.max(self.cx.now + SignedDuration::from_nanos(1));
+        self.state.start_step(now);
         for observation in observations {
-            self.cx.observe(observation);
+            self.state.observe(observation);
         }
 
-        if self.closing.is_none() {
-            health::follow_defects(&mut self.cx);
-            self.advance_nodes();
-            self.cx.update_replacements();
-            self.dispatcher.advance(&mut self.cx, &mut self.nodes);
-            self.update_in_progress();
-            self.pass_on_marks();
-            self.close_if_idle();
-        } else {
-            self.cx.update_replacements();
-            if self.closing.as_ref().is_some_and(Closing::is_checking) {
-                self.pass_on_marks();
-            }
-        }
-        self.pre_pulls.advance(&mut self.cx);
+        let mut cx = self.state.context();
+        let outcome = self.steering.advance(&mut cx);
+        cx.write_marks();
+        cx.poll_nodes();
+        let waits = self.steering.changed_waits(&cx);
 
-        let outcome = match &mut self.closing {
-            Some(closing) => closing.advance(&mut self.cx, &mut self.nodes, &mut self.pre_pulls),
-            None => None,
-        };
-        self.cx.write_marks();
-        self.cx.poll_nodes();
-
-        let mut actions: Vec<Action> = self.cx.events.drain(..).map(Action::Report).collect();
-        if self.cx.take_list_request() {
-            actions.push(Action::RestartWatches);
-        }
-        actions.extend(self.changed_waits());
-        actions.extend(self.cx.requests.finish_step(self.cx.now));
+        let mut actions = self.state.finish_step(waits);
         if let Some(outcome) = outcome {
             debug_assert!(
                 outcome.result.is_err() || outcome.summary.remaining.is_empty(),
@@ -130,9 +114,33 @@ impl<'a> Machine<'a> {
         }
         actions
     }
+}
 
-    fn advance_nodes(&mut self) {
-        self.update_queued();
+impl Steering {
+    /// Returns the outcome if the run has ended.
+    fn advance(&mut self, cx: &mut Context<'_>) -> Option<Outcome> {
+        if self.closing.is_none() {
+            health::follow_defects(cx);
+            self.advance_nodes(cx);
+            cx.update_replacements();
+            self.dispatcher.advance(cx, &mut self.nodes);
+            self.update_in_progress(cx);
+            self.pass_on_marks(cx);
+            self.close_if_idle(cx);
+        } else {
+            cx.update_replacements();
+            if self.closing.as_ref().is_some_and(Closing::is_checking) {
+                self.pass_on_marks(cx);
+            }
+        }
+        self.pre_pulls.advance(cx);
+
+        let closing = self.closing.as_mut()?;
+        closing.advance(cx, &mut self.nodes, &mut self.pre_pulls)
+    }
+
+    fn advance_nodes(&mut self, cx: &mut Context<'_>) {
+        self.update_queued(cx);
 
         // A failed command must be noticed before another node evicts a pod or starts its own command.
         let (executing, others): (Vec<_>, Vec<_>) = self
@@ -140,14 +148,14 @@ impl<'a> Machine<'a> {
             .iter_mut()
             .partition(|node| node.phase == Phase::Executing);
         for node in executing.into_iter().chain(others) {
-            node.advance(&mut self.cx);
+            node.advance(cx);
         }
 
-        self.update_in_progress();
+        self.update_in_progress(cx);
     }
 
-    fn update_in_progress(&mut self) {
-        self.cx.in_progress = self
+    fn update_in_progress(&self, cx: &mut Context<'_>) {
+        cx.run.in_progress = self
             .nodes
             .iter()
             .filter(|node| node.phase.is_in_progress())
@@ -156,21 +164,19 @@ impl<'a> Machine<'a> {
     }
 
     /// Copies the names of the queued nodes if they have changed. The queue can be long, and few steps change it.
-    fn update_queued(&mut self) {
+    fn update_queued(&self, cx: &mut Context<'_>) {
         let queued = self
             .nodes
             .iter()
             .filter(|node| node.phase.is_queued())
             .map(|node| &node.name);
-        if !queued.clone().eq(&self.cx.queued) {
-            self.cx.queued = queued.cloned().collect();
+        if !queued.clone().eq(&cx.run.queued) {
+            cx.run.queued = queued.cloned().collect();
         }
     }
 
     /// Keeps the run visible to other runs and to later attempts as its nodes change.
-    fn pass_on_marks(&mut self) {
-        let cx = &mut self.cx;
-
+    fn pass_on_marks(&mut self, cx: &mut Context<'_>) {
         // A finished node keeps its claim until another node has one.
         if self.nodes.iter().any(|node| node.phase == Phase::Draining) {
             for node in &mut self.nodes {
@@ -180,23 +186,22 @@ impl<'a> Machine<'a> {
             }
         }
 
-        let needs_series = cx.series.replaced_after.is_some()
-            || !cx.series.control_plane.is_empty()
-            || !cx.series.awaited.is_empty();
-        if needs_series && cx.has_written {
-            self.cx.series_holder = self.store_series();
+        let needs_series = cx.run.series.replaced_after.is_some()
+            || !cx.run.series.control_plane.is_empty()
+            || !cx.run.series.awaited.is_empty();
+        if needs_series && cx.run.has_written {
+            cx.run.series_holder = self.store_series(cx);
             // Another run can have had the node when the record was due.
-            if let Some(holder) = self.cx.series_holder.clone() {
-                self.cx.marks(&holder).retry_record();
+            if let Some(holder) = cx.run.series_holder.clone() {
+                cx.marks(&holder).retry_record();
             }
         }
     }
 
     /// Stores the series on a node that outlasts the current ones, because `--exec` can delete a Node with its record.
     /// Returns the name of that node.
-    fn store_series(&mut self) -> Option<String> {
-        let cx = &mut self.cx;
-        let is_writable = |name: &str| cx.nodes.get(name).is_some() && !cx.is_taken(name);
+    fn store_series(&self, cx: &mut Context<'_>) -> Option<String> {
+        let is_writable = |name: &str| cx.observed.nodes.get(name).is_some() && !cx.is_taken(name);
         if let Some(last) = self
             .nodes
             .iter()
@@ -206,17 +211,18 @@ impl<'a> Machine<'a> {
             return Some(last.name.clone());
         }
 
-        let is_finished = |name: &&String| is_writable(name) && !cx.in_progress.contains(name);
-        if let Some(name) = cx.maintained.keys().find(is_finished).cloned() {
+        let is_finished = |name: &&String| is_writable(name) && !cx.run.in_progress.contains(name);
+        let finished = cx.updates.maintained().keys().find(is_finished).cloned();
+        if let Some(name) = finished {
             cx.renew_record(&name);
             return Some(name);
         }
 
         // Without a record, the next attempt would replace the successors too, and take a shrunken control plane as
         // complete.
-        let replaced_after = cx.series.replaced_after?;
+        let replaced_after = cx.run.series.replaced_after?;
         let is_selected = |name: &str| self.nodes.iter().any(|node| node.name == name);
-        let successor = cx.nodes.iter().find(|node| {
+        let successor = cx.observed.nodes.iter().find(|node| {
             let name = node.name();
             node.created_at() > Some(replaced_after) && !is_selected(name) && is_writable(name)
         })?;
@@ -226,30 +232,30 @@ impl<'a> Machine<'a> {
     }
 
     /// Starts to end the run once no node is in progress and none can start, or if it stops before its first write.
-    fn close_if_idle(&mut self) {
-        let has_not_started = match &self.cx.stop {
+    fn close_if_idle(&mut self, cx: &mut Context<'_>) {
+        let has_not_started = match &cx.run.stop {
             None => false,
-            Some((_, Stop::Failed(_) | Stop::Refused(_))) => self.cx.is_untouched(),
+            Some((_, Stop::Failed(_) | Stop::Refused(_))) => cx.is_untouched(),
             // What an earlier attempt has left must still be undone.
-            Some(_) => self.cx.is_untouched() && self.cx.proposal.claims.is_empty(),
+            Some(_) => cx.is_untouched() && cx.proposal.claims.is_empty(),
         };
 
-        if self.cx.stop.is_some() {
+        if cx.run.stop.is_some() {
             // The stop can be from this step.
-            self.dispatcher.reset(&mut self.cx);
-            self.advance_nodes();
+            self.dispatcher.reset(cx);
+            self.advance_nodes(cx);
         } else if self.nodes.iter().any(|node| node.phase.is_queued()) {
             return;
         }
 
-        if has_not_started || self.cx.in_progress.is_empty() {
-            self.closing = Some(Closing::new(&self.cx, has_not_started));
+        if has_not_started || cx.run.in_progress.is_empty() {
+            self.closing = Some(Closing::new(cx, has_not_started));
         }
     }
 
     /// Returns an action for each node whose waits differ from those that are shown.
-    fn changed_waits(&mut self) -> Vec<Action> {
-        let current = self.current_waits();
+    fn changed_waits(&mut self, cx: &Context<'_>) -> Vec<Action> {
+        let current = self.current_waits(cx);
 
         let mut actions = Vec::new();
         for node in self.shown.keys() {
@@ -263,11 +269,11 @@ impl<'a> Machine<'a> {
         }
         for (node, shown) in &current {
             if self.shown.get(node) != Some(shown) {
-                let elapsed = shown.since.map(|since| self.cx.elapsed(since));
+                let elapsed = shown.since.map(|since| cx.elapsed(since));
                 actions.push(Action::ShowWaits {
                     node: node.clone(),
                     waits: shown.waits.clone(),
-                    remaining: elapsed.and_then(|elapsed| self.cx.timeout.remaining(elapsed)),
+                    remaining: elapsed.and_then(|elapsed| cx.timeout.remaining(elapsed)),
                 });
             }
         }
@@ -277,7 +283,7 @@ impl<'a> Machine<'a> {
     }
 
     /// Returns the waits by the node under which they appear.
-    fn current_waits(&self) -> BTreeMap<String, Shown> {
+    fn current_waits(&self, cx: &Context<'_>) -> BTreeMap<String, Shown> {
         let mut current = BTreeMap::new();
         let mut add = |node: &String, waits: &[WaitMessage], since: Option<Timestamp>| {
             if !waits.is_empty() {
@@ -287,8 +293,8 @@ impl<'a> Machine<'a> {
         };
 
         if let Some(closing) = &self.closing {
-            let proposal = self.cx.proposal;
-            let last_finished = self.cx.summary.finished.last();
+            let proposal = cx.proposal;
+            let last_finished = cx.run.summary.finished.last();
             let node = last_finished
                 .or(proposal.plan.nodes.first())
                 .or(proposal.finished.last());
@@ -304,7 +310,7 @@ impl<'a> Machine<'a> {
 
         // The queued nodes have no time limit while another one is in progress.
         let Dispatcher { node, timer, .. } = &self.dispatcher;
-        let queue_since = self.cx.in_progress.is_empty().then_some(timer.since);
+        let queue_since = cx.run.in_progress.is_empty().then_some(timer.since);
         for node in &self.nodes {
             let since = match node.phase {
                 Phase::Withdrawing { .. } => None,

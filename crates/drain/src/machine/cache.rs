@@ -1,18 +1,15 @@
 //! The pods and workloads that the watches have reported.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use belay_cluster::cache::index::{Index, IndexSink, WorkloadKey};
 use belay_cluster::watch::Sink;
-use belay_core::quorum;
 use belay_decide::handover::Workload;
 use belay_decide::order::Primary;
-use belay_forecast::{RoleService, WorkloadId};
+use belay_forecast::WorkloadId;
 use jiff::Timestamp;
 
-use super::outages::{Outage, Outages, RoleOutage};
 use crate::pod::Pod;
 use crate::protocol::Change;
 use crate::scale::Scale;
@@ -28,10 +25,6 @@ struct CachedPod {
 
 #[derive(Default)]
 pub(super) struct Cache {
-    /// When the watches were started.
-    pub(super) listed_at: Timestamp,
-    /// They must be started again.
-    pub(super) needs_list: Cell<bool>,
     index: Index,
     stateful_sets: BTreeMap<WorkloadId, Scale>,
     /// The most pods that each database of an operator has had. Belay does not read the operator's own objects.
@@ -45,37 +38,9 @@ pub(super) struct Cache {
     pub(super) pre_pulls: Pods,
     /// When a pod of each workload last changed in a way that can end a finding.
     changed_at: BTreeMap<WorkloadId, Timestamp>,
-    /// The workloads that the run has moved.
-    pub(super) outages: BTreeMap<WorkloadId, Outages>,
-    /// These are measured from the start, because a cordon already moves a role.
-    pub(super) role_outages: BTreeMap<WorkloadId, Vec<RoleOutage>>,
-    /// The starts of an earlier attempt's outages, until the first list shows which of them continue.
-    pub(super) earlier_outages: BTreeMap<WorkloadId, Timestamp>,
 }
 
 impl Cache {
-    pub(super) fn new(role_services: &[RoleService]) -> Self {
-        let mut cache = Self::default();
-        for role in role_services {
-            let outages = cache.role_outages.entry(role.workload.clone()).or_default();
-            outages.push(RoleOutage {
-                role: role.clone(),
-                outage: Outage::default(),
-            });
-        }
-        cache
-    }
-
-    /// Returns whether the watches were started at or after this time, and requests that if not. A dead watch looks
-    /// like a cluster in which nothing changes.
-    pub(super) fn is_listed_since(&self, time: Timestamp) -> bool {
-        let is_listed = self.listed_at >= time;
-        if !is_listed {
-            self.needs_list.set(true);
-        }
-        is_listed
-    }
-
     /// Applies a change of pods, ReplicaSets or Deployments to the index that handovers read.
     pub(super) fn update_index<V>(&mut self, change: Change<V>)
     where
@@ -113,15 +78,12 @@ impl Cache {
                 self.pre_pulls.remove(&pod.name());
             }
             Change::Applied(pod) => {
-                let workload = pod.workload.clone();
                 self.update_index(Change::Applied(Box::new(pod.view.clone())));
                 self.insert(*pod, now);
-                self.measure_outages(&workload, now);
             }
             Change::Deleted(pod) => {
                 self.update_index(Change::Deleted(Box::new(pod.view.clone())));
                 self.delete(&pod.name(), now);
-                self.measure_outages(&pod.workload, now);
             }
         }
     }
@@ -142,24 +104,6 @@ impl Cache {
         }
         for name in deleted {
             self.delete(&name, now);
-        }
-
-        self.continue_earlier_outages(now);
-        let tracked = self.outages.keys().chain(self.role_outages.keys());
-        let tracked: Vec<WorkloadId> = tracked.cloned().collect();
-        for workload in &tracked {
-            self.measure_outages(workload, now);
-        }
-    }
-
-    /// Takes over the outages of an earlier attempt whose workloads still have no ready pod.
-    fn continue_earlier_outages(&mut self, now: Timestamp) {
-        for (workload, since) in std::mem::take(&mut self.earlier_outages) {
-            if self.ready_pods(&workload) == 0 {
-                let outages = self.outages.entry(workload).or_default();
-                outages.without_pod.since = Some(since.min(now));
-                outages.began_earlier = true;
-            }
         }
     }
 
@@ -222,29 +166,8 @@ impl Cache {
         Some(removed)
     }
 
-    fn measure_outages(&mut self, workload: &WorkloadId, now: Timestamp) {
-        if let Some(mut outages) = self.outages.get(workload).copied() {
-            outages.measure(self.ready_pods(workload), now);
-            self.outages.insert(workload.clone(), outages);
-        }
-
-        for outage in self.role_outages.get_mut(workload).into_iter().flatten() {
-            let pods = self
-                .by_workload
-                .get(workload)
-                .into_iter()
-                .flat_map(Pods::values);
-            outage.measure(pods.map(AsRef::as_ref), now);
-        }
-    }
-
-    /// Starts to measure a workload's outages.
-    pub(super) fn track_outages(&mut self, workload: &WorkloadId) {
-        let majority = self
-            .stateful_sets
-            .get(workload)
-            .and_then(|scale| quorum::majority(scale.members as usize));
-        self.outages.entry(workload.clone()).or_default().majority = majority.unwrap_or(0);
+    pub(super) fn stateful_set(&self, workload: &WorkloadId) -> Option<Scale> {
+        self.stateful_sets.get(workload).copied()
     }
 
     pub(super) fn pod(&self, name: &str) -> Option<&Rc<Pod>> {
@@ -341,7 +264,7 @@ impl Cache {
     /// Returns the replica count of an existing Deployment or StatefulSet, or of an operator's database.
     pub(super) fn scale(&self, workload: &WorkloadId) -> Option<Scale> {
         self.with_deployment(workload, |found| Scale::of_deployment(found.deployment))
-            .or_else(|| self.stateful_sets.get(workload).copied())
+            .or_else(|| self.stateful_set(workload))
             .or_else(|| {
                 self.instances
                     .get(workload)

@@ -96,7 +96,7 @@ impl Closing {
         }
 
         let result = self.result(cx);
-        let node = cx.stop.take().and_then(|(node, _)| node);
+        let node = cx.run.stop.take().and_then(|(node, _)| node);
         Some(Outcome {
             result,
             node,
@@ -170,13 +170,13 @@ impl Closing {
         }
 
         let is_best_effort = matches!(self.stage, Stage::DeletingPrePulls | Stage::Summarizing)
-            || !cx.cleanup_problems.is_empty();
+            || !cx.run.cleanup_problems.is_empty();
         let is_overdue = if is_best_effort {
             elapsed >= BEST_EFFORT_LIMIT
         } else {
             cx.must_give_up(elapsed)
         };
-        let must_end = cx.signal == Some(Signal::Abort) || is_overdue;
+        let must_end = cx.observed.signal == Some(Signal::Abort) || is_overdue;
         must_end.then(|| Stop::Failed(self.timer.cause()))
     }
 
@@ -190,7 +190,7 @@ impl Closing {
     ) -> Stage {
         match self.stage {
             Stage::LastChecks => {
-                cx.stop = Some((cx.summary.finished.last().cloned(), stop));
+                cx.run.stop = Some((cx.run.summary.finished.last().cloned(), stop));
                 release_claims(cx, nodes)
             }
             Stage::DeletingPrePulls => {
@@ -214,15 +214,15 @@ impl Closing {
     /// Waits for the finished nodes to be healthy and for the replacements, unless the run has stopped. Fails if a node
     /// was skipped.
     fn await_last_checks(&mut self, cx: &mut Context<'_>) -> Flow {
-        if cx.stop.is_some() {
+        if cx.run.stop.is_some() {
             return Ok(());
         }
 
         health::await_healthy(cx)?;
         await_replacements(cx, self.timer.elapsed(cx.now))?;
 
-        if !cx.summary.skipped.is_empty() {
-            let nodes = list_at_most(&cx.summary.skipped, 10);
+        if !cx.run.summary.skipped.is_empty() {
+            let nodes = list_at_most(&cx.run.summary.skipped, 10);
             return Err(Pause::failed(format!(
                 "--skip-blocked skipped {nodes}. Fix the causes, which the output shows as NodeSkipped"
             )));
@@ -236,9 +236,10 @@ impl Closing {
     fn mark_completion(&mut self, cx: &mut Context<'_>) -> Flow {
         cx.read(Request::ListNodes, Freshness::Since(self.timer.since))?;
         self.recorded = cx
+            .observed
             .nodes
             .iter()
-            .filter(|node| cx.series.is_recorded_on(&node.metadata))
+            .filter(|node| cx.run.series.is_recorded_on(&node.metadata))
             .map(|node| node.name().to_owned())
             .collect();
 
@@ -260,23 +261,23 @@ impl Closing {
 
     /// Returns the reason for the stop, corrected by what has happened since.
     fn final_stop(&self, cx: &Context<'_>) -> Option<Stop> {
-        match cx.stop.clone().map(|(_, stop)| stop) {
+        match cx.run.stop.clone().map(|(_, stop)| stop) {
             // A signal after the last check has interrupted nothing.
             Some(Stop::Interrupted) if self.is_complete => None,
             // Ctrl-C also makes the user's command fail.
-            Some(_) if cx.signal.is_some() => Some(Stop::Interrupted),
+            Some(_) if cx.observed.signal.is_some() => Some(Stop::Interrupted),
             Some(Stop::Failed(cause)) if self.has_not_started => Some(Stop::NotStarted(cause)),
-            Some(Stop::Refused(cause)) if cx.has_written => Some(Stop::Failed(cause)),
+            Some(Stop::Refused(cause)) if cx.run.has_written => Some(Stop::Failed(cause)),
             other => other,
         }
     }
 
     /// Describes the detached pods or the records that the run leaves behind.
     fn describe_leftovers(&self, cx: &Context<'_>) -> Option<String> {
-        if !cx.cleanup_problems.is_empty() {
+        if !cx.run.cleanup_problems.is_empty() {
             return Some(format!(
                 "Pods may still be detached ({}). Run the same command to continue, or `belay cleanup` to return them",
-                list_at_most(&cx.cleanup_problems, 3)
+                list_at_most(&cx.run.cleanup_problems, 3)
             ));
         }
 
@@ -306,7 +307,7 @@ fn release_claims(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Stage {
 /// Waits for the replacements of the evicted pods, and for the end of each outage that was not accepted.
 fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
     cx.await_watches()?;
-    let awaited = &cx.replacements.awaited;
+    let awaited = &cx.run.replacements.awaited;
     let down = unaccepted_outages(cx);
 
     // For a workload that may stay down, a short wait completes the summary.
@@ -330,12 +331,15 @@ fn await_replacements(cx: &mut Context<'_>, waited: SignedDuration) -> Flow {
 
 /// Returns the workloads that the run has left without a ready pod or a majority, although the user expected a recovery.
 fn unaccepted_outages(cx: &Context<'_>) -> BTreeSet<WorkloadId> {
-    cx.cache
+    cx.run
         .outages
+        .workloads
         .iter()
         .filter(|(_, outages)| outages.is_ongoing())
         .map(|(workload, _)| workload)
-        .filter(|workload| cx.replacements.is_unrecovered(workload) && !may_stay_down(cx, workload))
+        .filter(|workload| {
+            cx.run.replacements.is_unrecovered(workload) && !may_stay_down(cx, workload)
+        })
         .cloned()
         .collect()
 }

@@ -115,12 +115,12 @@ fn expect_replacement(cx: &mut Context<'_>, plan: &NodePlan, pod: &Pod) {
     // A forecast has no such finding for a pod that is unready at that moment.
     let needs_cordoned_node = !cx.has_exec() && plan.handovers.stranded.contains(workload);
 
-    cx.replacements.departing.insert(pod.uid().to_owned());
-    let moved = cx.replacements.moved(workload, &plan.node);
+    cx.run.replacements.departing.insert(pod.uid().to_owned());
+    let moved = cx.run.replacements.moved(workload, &plan.node);
     moved.recovery.may_fail |= is_announced || needs_cordoned_node;
     if is_replaced {
-        moved.start_node(cx.cache.active_pods(workload));
-        cx.cache.track_outages(workload);
+        moved.start_node(cx.observed.cache.active_pods(workload));
+        cx.run.outages.track(&cx.observed.cache, workload);
     }
 }
 
@@ -253,6 +253,7 @@ impl Departures {
         }
 
         let scheduled_before = cx
+            .observed
             .cache
             .active_pods(&pod.workload)
             .filter(|pod| pod.view.node.is_some())
@@ -278,9 +279,16 @@ impl Departures {
             }
 
             let name = departure.pod.name();
-            let current = cx.cache.pod(&name).filter(|pod| pod.uid() == uid).cloned();
+            let current = cx
+                .observed
+                .cache
+                .pod(&name)
+                .filter(|pod| pod.uid() == uid)
+                .cloned();
             let has_moved = current.as_ref().is_none_or(|pod| pod.view.terminating);
-            if has_moved && let Some(outages) = cx.cache.outages.get_mut(&departure.pod.workload) {
+            if has_moved
+                && let Some(outages) = cx.run.outages.workloads.get_mut(&departure.pod.workload)
+            {
                 outages.has_moved = true;
             }
 
@@ -326,7 +334,7 @@ impl Departures {
             let ends_wait = recovery.is_stalled && (awaits_switchover || awaits_accepted);
             let stalled_at = &mut self.workloads[index].stalled_at;
             *stalled_at = ends_wait.then(|| stalled_at.unwrap_or(cx.now));
-            recovery.is_stalled = stalled_at.is_some_and(|at| cx.cache.is_listed_since(at));
+            recovery.is_stalled = stalled_at.is_some_and(|at| cx.is_listed_since(at));
 
             let ready_pods = workload.recovery.ready + self.count(index, Departure::is_serving);
             are_down.push(ready_pods == 0);
@@ -404,9 +412,10 @@ impl Departures {
     /// Returns the workload's active pods, except those that leave this node or that a drain has evicted or detached.
     fn other_pods(&self, cx: &Context<'_>, index: usize) -> Vec<PodView> {
         let is_leaving = |pod: &Pod| {
-            self.contains(pod) || cx.evicted.contains(pod.uid()) || pod.is_detached_by_drain()
+            self.contains(pod) || cx.run.evicted.contains(pod.uid()) || pod.is_detached_by_drain()
         };
-        cx.cache
+        cx.observed
+            .cache
             .active_pods(&self.workloads[index].cached_as)
             .filter(|pod| !is_leaving(pod))
             .map(|pod| pod.view.clone())
@@ -439,7 +448,7 @@ impl Departures {
         others: &[PodView],
     ) -> order::Workload {
         let workload = &self.workloads[index];
-        let scale = cx.cache.scale(&workload.id);
+        let scale = cx.observed.cache.scale(&workload.id);
         let seen = order::WorkloadObservation {
             others,
             serving: self.count(index, Departure::is_serving),
@@ -452,13 +461,17 @@ impl Departures {
 
         let now = cx.server_time();
         let peers = self.observe_peers(cx, plan, workload);
-        let watch = &mut cx.replacements.moved(&workload.cached_as, &plan.node).watch;
+        let watch = &mut cx
+            .run
+            .replacements
+            .moved(&workload.cached_as, &plan.node)
+            .watch;
         order::Workload {
             members: scale.map_or(0, |scale| scale.members),
             consent: workload.consent,
             recovery: watch.observe(&seen, now),
             peers,
-            primary: cx.cache.primary(&workload.cached_as),
+            primary: cx.observed.cache.primary(&workload.cached_as),
         }
     }
 

@@ -59,13 +59,13 @@ impl Dispatcher {
 
     /// Starts at most one node. Stops the run, or skips a node, if the wait for that exceeds `--timeout`.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
-        if cx.stop.is_some() || !nodes.iter().any(|node| node.phase.is_queued()) {
+        if cx.run.stop.is_some() || !nodes.iter().any(|node| node.phase.is_queued()) {
             self.reset(cx);
             return;
         }
 
         // The nodes in progress have their own time limits.
-        if !cx.in_progress.is_empty() {
+        if !cx.run.in_progress.is_empty() {
             self.timer.since = cx.now;
         }
 
@@ -99,7 +99,8 @@ impl Dispatcher {
     fn abandon_attempt(&mut self, cx: &mut Context<'_>) {
         let abandoned = std::mem::replace(&mut self.attempt, StartAttempt::Due(cx.now));
         if let StartAttempt::Until(node) = abandoned {
-            cx.requests
+            cx.outbox
+                .requests
                 .terminate(&Subject::Command(CommandFlag::Until, node));
         }
     }
@@ -396,9 +397,9 @@ fn start_attempt(cx: &mut Context<'_>, nodes: &[NodeRun], next: &Recheck) -> Flo
     let request = Request::Run {
         flag: CommandFlag::Until,
         node: next.node.clone(),
-        is_alone: cx.in_progress.is_empty(),
+        is_alone: cx.run.in_progress.is_empty(),
     };
-    cx.requests.send(request, cx.now);
+    cx.outbox.requests.send(request, cx.now);
     Ok(StartAttempt::Until(next.node.clone()))
 }
 
@@ -427,9 +428,9 @@ fn await_verdict(
 
     // The forecast can lack a pod that a node in progress has evicted meanwhile.
     let missing_before = &recheck.progress.missing_pods;
-    let mut awaited = cx.replacements.awaited.iter();
+    let mut awaited = cx.run.replacements.awaited.iter();
     let is_outdated = awaited.any(|one| !missing_before.contains_key(&one.workload));
-    if is_outdated && !cx.in_progress.is_empty() && matches!(verdict, Verdict::Drain(_)) {
+    if is_outdated && !cx.run.in_progress.is_empty() && matches!(verdict, Verdict::Drain(_)) {
         recheck.progress.missing_pods = recheck::progress(cx).missing_pods;
         recheck.since = cx.now;
         return Err(Pause::Pending);

@@ -12,12 +12,13 @@ use belay_forecast::{WorkloadId, label_matcher};
 
 use self::arrivals::Arrivals;
 use self::completion::Completion;
-use super::context::{Context, PrePullOrder};
+use super::context::Context;
 use super::departures::{self, Departures, JobPods};
 use super::evictions::Evictions;
 use super::handovers::{self, Handovers};
 use super::health;
 use super::load_balancers::Deregistration;
+use super::own_pods::PrePullOrder;
 use super::pause::{Flow, Pause};
 use super::recheck::{NodePlan, Recheck};
 use crate::pod::Pod;
@@ -98,7 +99,7 @@ impl Emptying {
             .collect();
 
         for planned in &handovers.pre_pulls {
-            cx.new_pre_pulls.push(PrePullOrder {
+            cx.own_pods.order(PrePullOrder {
                 planned: planned.clone(),
                 node: node.clone(),
                 started_at: self.plan.started_at,
@@ -206,7 +207,7 @@ impl Emptying {
     /// Returns the running Jobs if nothing else is in progress: no other pod can leave, and the moved ones have recovered.
     pub(super) fn blocking_jobs(&mut self, cx: &mut Context<'_>) -> Option<JobPods> {
         let jobs = self.departures.blocking_jobs()?;
-        let awaited = &cx.replacements.awaited;
+        let awaited = &cx.run.replacements.awaited;
         if awaited.iter().any(|one| self.moved.contains(&one.workload)) {
             return None;
         }
@@ -221,8 +222,9 @@ impl Emptying {
     /// Returns whether the node does not get empty, while a handover is stalled or a moved workload is down.
     pub(super) fn is_stuck(&self, cx: &Context<'_>) -> bool {
         let has_outage = self.moved.iter().any(|workload| {
-            let outages = cx.cache.outages.get(workload);
-            cx.replacements
+            let outages = cx.run.outages.workloads.get(workload);
+            cx.run
+                .replacements
                 .awaited
                 .iter()
                 .any(|one| one.workload == *workload)
@@ -239,7 +241,7 @@ impl Emptying {
         let mut accepted = std::mem::take(&mut self.departures.recovering);
         accepted.retain(|workload| cx.options.consent.covers(workload));
         for workload in &accepted {
-            cx.replacements.moved(workload, &self.plan.node).watch = RecoveryWatch::default();
+            cx.run.replacements.moved(workload, &self.plan.node).watch = RecoveryWatch::default();
             cx.warn_about_recovery(&self.plan.node, workload);
         }
         !accepted.is_empty()
@@ -253,8 +255,8 @@ impl Emptying {
     pub(super) fn cancel(&self, cx: &mut Context<'_>) {
         for pod in self.departures.remaining() {
             if !self.evictions.is_allowed(pod) {
-                cx.replacements.departing.remove(pod.uid());
-                cx.evicted.remove(pod.uid());
+                cx.run.replacements.departing.remove(pod.uid());
+                cx.run.evicted.remove(pod.uid());
             }
         }
     }

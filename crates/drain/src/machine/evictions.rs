@@ -116,8 +116,8 @@ impl Evictions {
         } else {
             Request::Evict(pod.view.object())
         };
-        cx.evicted.insert(pod.uid().to_owned());
-        cx.requests.send(request, cx.now);
+        cx.run.evicted.insert(pod.uid().to_owned());
+        cx.outbox.requests.send(request, cx.now);
         self.in_flight.push(Removal {
             pod: Rc::clone(pod),
             is_deletion,
@@ -128,7 +128,7 @@ impl Evictions {
     pub(super) fn collect(&mut self, cx: &mut Context<'_>, node: &str) -> bool {
         for Removal { pod, is_deletion } in std::mem::take(&mut self.in_flight) {
             let subject = Subject::Eviction(pod.uid().to_owned());
-            let Some(response) = cx.requests.outcome(&subject) else {
+            let Some(response) = cx.outbox.requests.outcome(&subject) else {
                 self.in_flight.push(Removal { pod, is_deletion });
                 continue;
             };
@@ -164,7 +164,7 @@ impl Evictions {
     fn record_denial(&mut self, cx: &mut Context<'_>, pod: &Pod, failure: RequestError) {
         // A request without a response can have evicted the pod.
         if failure.kind != ErrorKind::Unavailable {
-            cx.evicted.remove(pod.uid());
+            cx.run.evicted.remove(pod.uid());
         }
 
         let denial = Denial {
@@ -183,7 +183,7 @@ impl Evictions {
                 let waits = self
                     .denials
                     .values()
-                    .filter(|denial| cx.cache.pod(&denial.pod).is_some())
+                    .filter(|denial| cx.observed.cache.pod(&denial.pod).is_some())
                     .map(Denial::wait)
                     .collect();
                 return Err(Pause::Waiting(waits));
@@ -198,7 +198,7 @@ fn report_eviction(cx: &mut Context<'_>, node: &str, pod: &Pod) {
     cx.emit_for_pod(EventKind::Evicted, node, pod.name());
 
     let interrupts_job = pod.controller == Controller::Job && pod.view.phase == PodPhase::Running;
-    let jobs = &mut cx.summary.jobs;
+    let jobs = &mut cx.run.summary.jobs;
     if interrupts_job && jobs.iter().all(|job| job.workload != pod.workload) {
         jobs.push(InterruptedJob {
             workload: pod.workload.clone(),

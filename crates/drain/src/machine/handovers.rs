@@ -119,9 +119,9 @@ impl Handovers {
         let mut is_in_flight = false;
         for (pod, event) in self.0.values().flat_map(|handover| &handover.writes) {
             let subject = Subject::PodWrite(pod.uid.clone());
-            if cx.requests.is_in_flight(&subject) {
+            if cx.outbox.requests.is_in_flight(&subject) {
                 is_in_flight = true;
-            } else if let Some(response) = cx.requests.outcome(&subject)
+            } else if let Some(response) = cx.outbox.requests.outcome(&subject)
                 && response.result.is_ok()
             {
                 cx.report_pod_write(*event, node, pod);
@@ -151,6 +151,7 @@ impl Handover {
         self.writes.clear();
 
         let reconciled = cx
+            .observed
             .cache
             .with_deployment(id, |workload| self.reconcile(workload, cx.server_time()));
         // The garbage collector deletes the pods of a deleted Deployment.
@@ -164,7 +165,11 @@ impl Handover {
         self.obstacle = None;
         let mut are_settled = true;
         for (pod, event) in &self.writes {
-            let Some(response) = cx.requests.outcome(&Subject::PodWrite(pod.uid.clone())) else {
+            let Some(response) = cx
+                .outbox
+                .requests
+                .outcome(&Subject::PodWrite(pod.uid.clone()))
+            else {
                 continue;
             };
 
@@ -173,6 +178,7 @@ impl Handover {
                 Ok(_) => {
                     let should_be_detached = *event == EventKind::Detached;
                     let is_shown = cx
+                        .observed
                         .cache
                         .pod(&name_of(pod))
                         .is_none_or(|pod| pod.view.is_detached() == should_be_detached);
@@ -223,12 +229,13 @@ impl Handover {
                     detach: Some(detachment),
                 } => {
                     self.writes.push((pod.clone(), EventKind::Detached));
-                    cx.requests
+                    cx.outbox
+                        .requests
                         .send(Request::Detach { pod, detachment }, cx.now);
                 }
                 Action::UnmarkPod { pod } => {
                     self.writes.push((pod.clone(), EventKind::Returned));
-                    cx.requests.send(Request::Return(pod), cx.now);
+                    cx.outbox.requests.send(Request::Return(pod), cx.now);
                 }
                 Action::EvictPod { pod, .. } => self.replaced.push(pod.uid),
                 Action::Event(_) => {}
@@ -267,21 +274,23 @@ impl Handover {
 
 /// Returns whether admission has rejected the dry run of a handover.
 pub(super) fn is_rejected(cx: &Context<'_>, workload: &WorkloadId) -> bool {
-    cx.detachable.get(workload) == Some(&false)
+    cx.run.detachable.get(workload) == Some(&false)
 }
 
 /// Detaches one pod of each new Deployment as a dry run, and records whether admission allows that.
 pub(super) fn try_all(cx: &mut Context<'_>, node: &str, planned: &[PlannedHandover]) -> Flow {
     for handover in planned {
         let workload = &handover.workload;
-        if handover.by_webhook || cx.detachable.contains_key(workload) {
+        if handover.by_webhook || cx.run.detachable.contains_key(workload) {
             continue;
         }
 
         let rejection = try_detach(cx, workload)?;
-        cx.detachable.insert(workload.clone(), rejection.is_none());
+        cx.run
+            .detachable
+            .insert(workload.clone(), rejection.is_none());
         if let Some(failure) = rejection {
-            cx.rejected_at = cx.now;
+            cx.run.rejected_at = cx.now;
             let message = format!(
                 "{workload} cannot be handed over: {}. {}",
                 failure.first_line(),
@@ -295,7 +304,7 @@ pub(super) fn try_all(cx: &mut Context<'_>, node: &str, planned: &[PlannedHandov
 
 /// Detaches a pod of the Deployment as a dry run, if the Deployment has one to detach. Returns the rejection, if any.
 fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError>> {
-    let trial = cx.cache.with_deployment(id, |workload| {
+    let trial = cx.observed.cache.with_deployment(id, |workload| {
         first_write(
             workload,
             &standalone::settings(workload.deployment),
@@ -316,8 +325,8 @@ fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError
         pod,
         detachment,
     };
-    let freshness = Freshness::Since(cx.started_at);
-    match cx.requests.fetch(request, freshness, cx.now)? {
+    let freshness = Freshness::Since(cx.run.started_at);
+    match cx.outbox.requests.fetch(request, freshness, cx.now)? {
         Err(failure) if failure.kind == ErrorKind::Rejected => Ok(Some(failure)),
         Err(failure) if matches!(failure.kind, ErrorKind::Conflict | ErrorKind::Unauthorized) => {
             Err(failure.into())

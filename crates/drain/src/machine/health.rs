@@ -23,6 +23,14 @@ const NODES_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 const DAEMON_SET_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
+/// Cordons a node that has not become healthy after its maintenance, and records that for the next attempt.
+pub(super) fn cordon_as_broken(cx: &mut Context<'_>, node: &str) {
+    cx.updates.note_broken(node);
+    cx.run.has_written = true;
+    cx.marks(node).set_cordon(true);
+    cx.renew_record(node);
+}
+
 /// Why a node that the run has finished is not healthy.
 pub(super) struct NodeDefect {
     pub(super) node: String,
@@ -36,7 +44,7 @@ pub(super) fn await_healthy(cx: &mut Context<'_>) -> Flow {
     await_none(&defects(cx)?)
 }
 
-/// Waits until one node in `cx.maintained` is healthy, according to its latest read.
+/// Waits until one maintained node is healthy, according to its latest read.
 pub(super) fn await_node(cx: &mut Context<'_>, name: &str) -> Flow {
     let mut defects = known_defects(cx)?;
     defects.retain(|defect| defect.node == name);
@@ -61,12 +69,12 @@ fn describe(defects: &[NodeDefect]) -> String {
     }
 }
 
-/// Keeps `cx.unhealthy_since` current while it is set, and keeps the evidence ready for [`stop_for_defects`]. Whoever
+/// Keeps the start of an unhealthy period current while it is set, and keeps the evidence ready for [`stop_for_defects`]. Whoever
 /// waits for the nodes reports a failed request.
 pub(super) fn follow_defects(cx: &mut Context<'_>) {
-    if cx.unhealthy_since.is_some() {
+    if cx.updates.unhealthy_since().is_some() {
         let _ = defects(cx);
-    } else if !cx.replacements.unproven.is_empty() {
+    } else if !cx.run.replacements.unproven.is_empty() {
         let _ = known_defects(cx);
     }
 }
@@ -82,22 +90,23 @@ pub(super) fn stop_for_defects(cx: &mut Context<'_>, subject: &str) -> Option<St
 
     let mut broken: BTreeSet<String> = defects.into_iter().map(|defect| defect.node).collect();
     // The pods that show a defect can be gone when the summary is read.
-    cx.summary.unhealthy.extend(broken.clone());
+    cx.run.summary.unhealthy.extend(broken.clone());
 
     // Another client's cordon must outlast the next attempt.
     broken.retain(|name| {
         let is_schedulable = cx
+            .observed
             .nodes
             .get(name)
             .is_some_and(|node| !node.spec.unschedulable);
-        is_schedulable && cx.maintained.contains_key(name)
+        is_schedulable && cx.updates.maintained().contains_key(name)
     });
     if broken.is_empty() {
         return Some(Stop::TimedOut(message));
     }
 
     for name in &broken {
-        cx.cordon_as_broken(name);
+        cordon_as_broken(cx, name);
     }
     Some(Stop::TimedOut(format!("{message}. {}", advice(&broken))))
 }
@@ -122,21 +131,26 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     if defects.is_empty() {
         // An older list of nodes can show a defect, but not that all are healthy.
         cx.refresh_nodes()?;
-        cx.unhealthy_since = None;
+        cx.updates.note_health(true, cx.now);
     } else {
-        cx.unhealthy_since.get_or_insert(cx.now);
+        cx.updates.note_health(false, cx.now);
     }
     Ok(defects)
 }
 
-/// Returns the [missing control plane nodes](missing_control_plane), and the nodes in `cx.maintained` that have a bad
+/// Returns the [missing control plane nodes](missing_control_plane), and the maintained nodes that have a bad
 /// status, lack an agent without a [`waiver`], or cannot start a pod.
 fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     let mut defects = missing_control_plane(cx);
     let mut missing_agents = Vec::new();
-    for (name, residents) in &cx.maintained {
+    for (name, residents) in cx.updates.maintained() {
         // An autoscaler can remove a worker at any time, and the control plane is counted above.
-        let Some(node) = cx.nodes.get(name).filter(|node| !node.is_being_removed()) else {
+        let Some(node) = cx
+            .observed
+            .nodes
+            .get(name)
+            .filter(|node| !node.is_being_removed())
+        else {
             continue;
         };
         if let Some(problem) = status_problem(node, residents) {
@@ -146,7 +160,7 @@ fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
                 workload: None,
             });
         } else {
-            let pods = cx.cache.pods_on(name).map(AsRef::as_ref);
+            let pods = cx.observed.cache.pods_on(name).map(AsRef::as_ref);
             let missing = residents.missing(pods, |_| true);
             missing_agents.extend(missing.into_iter().map(|agent| (name.clone(), agent)));
         }
@@ -183,23 +197,24 @@ fn status_problem(node: &Node, residents: &Residents) -> Option<String> {
 
 /// Returns the pods that any healthy node can start: the run's own, and the replacements of pods that ran well.
 fn new_pods(cx: &Context<'_>) -> Vec<Rc<Pod>> {
-    let own = cx.cache.pre_pulls.values().filter(|pod| {
+    let own = cx.observed.cache.pre_pulls.values().filter(|pod| {
         pod.labels
             .get(PRE_PULL_LABEL)
             .is_some_and(|run| run == cx.run_id())
             && pod.view.is_active()
     });
-    own.chain(&cx.replacements.unproven).cloned().collect()
+    own.chain(&cx.run.replacements.unproven).cloned().collect()
 }
 
 /// Returns a defect if the pod is on a finished node, and cannot start. A pull error is no evidence against a node.
 fn start_failure(cx: &mut Context<'_>, pod: &Pod) -> Flow<Option<NodeDefect>> {
     let node = pod.view.node.as_deref().unwrap_or_default();
     let remains = cx
+        .observed
         .nodes
         .get(node)
         .is_some_and(|node| !node.is_being_removed());
-    if !remains || !cx.maintained.contains_key(node) {
+    if !remains || !cx.updates.maintained().contains_key(node) {
         return Ok(None);
     }
 
@@ -215,12 +230,13 @@ fn start_failure(cx: &mut Context<'_>, pod: &Pod) -> Flow<Option<NodeDefect>> {
     Ok(sandboxes::is_missing(cx, pod)?.then(|| defect("gets no sandbox", None)))
 }
 
-/// Returns the nodes in `cx.series.control_plane` that are deleted or being removed. Returns none if at least as many
+/// Returns the nodes in `cx.run.series.control_plane` that are deleted or being removed. Returns none if at least as many
 /// control plane nodes are Ready as that set has, or if `--accept` specifies etcd.
 fn missing_control_plane(cx: &Context<'_>) -> Vec<NodeDefect> {
     let etcd = WorkloadId::cluster_scoped("ControlPlane", "etcd");
-    let needed = cx.series.control_plane.len();
+    let needed = cx.run.series.control_plane.len();
     let ready = cx
+        .observed
         .nodes
         .iter()
         .filter(|node| node.is_ready_control_plane())
@@ -229,10 +245,10 @@ fn missing_control_plane(cx: &Context<'_>) -> Vec<NodeDefect> {
         return Vec::new();
     }
 
-    cx.series
+    cx.run.series
         .control_plane
         .iter()
-        .filter(|name| cx.nodes.get(name).is_none_or(Node::is_being_removed))
+        .filter(|name| cx.observed.nodes.get(name).is_none_or(Node::is_being_removed))
         .map(|name| NodeDefect {
             node: name.clone(),
             description: format!(
@@ -257,11 +273,12 @@ pub(super) fn waiver(
     }
 
     let request = Request::GetDaemonSet(missing.workload.clone());
-    let freshness = Freshness::Polled(cx.started_at, DAEMON_SET_INTERVAL);
+    let freshness = Freshness::Polled(cx.run.started_at, DAEMON_SET_INTERVAL);
     match &*cx.read(request, freshness)? {
         Reply::DaemonSet(None) => Ok(Some("it was deleted")),
         Reply::DaemonSet(Some(set)) => {
             let belongs = cx
+                .observed
                 .nodes
                 .get(node)
                 .is_none_or(|node| residents::belongs_on(&set.spec.template.spec, node));

@@ -33,17 +33,18 @@ impl Deregistration {
         }
 
         let mut sibling_nodes = cx
+            .observed
             .cache
             .active_pods(&pod.workload)
             .filter(|other| other.is_ready() && other.view.node != pod.view.node)
-            .filter_map(|other| cx.nodes.get(other.view.node.as_deref()?))
+            .filter_map(|other| cx.observed.nodes.get(other.view.node.as_deref()?))
             .peekable();
 
         // Only a node in progress is about to lose its label.
         let is_returning = |node: &Node| {
             !node.spec.unschedulable
                 && node.exclusion() == Some(EXCLUDED_BY_DRAIN)
-                && cx.in_progress.iter().any(|name| name == node.name())
+                && cx.run.in_progress.iter().any(|name| name == node.name())
         };
         sibling_nodes.peek().is_some() && sibling_nodes.all(is_returning)
     }
@@ -87,7 +88,7 @@ fn decide(
     since: Timestamp,
 ) -> Flow<Deregistration> {
     let no_wait = Deregistration::EndsAt(cx.now);
-    match cx.nodes.get(name).and_then(Node::exclusion) {
+    match cx.observed.nodes.get(name).and_then(Node::exclusion) {
         // If a crashed attempt has set the label, the time of that write is unknown, so the wait starts again.
         Some(EXCLUDED_BY_DRAIN) | None => {}
         Some("false") => {
@@ -118,11 +119,12 @@ fn decide(
 
 fn traffic(cx: &Context<'_>, name: &str, services: &[Service], has_movable_pods: bool) -> Traffic {
     let other_nodes: Vec<&str> = cx
+        .observed
         .nodes
         .iter()
         .filter(|node| node.is_ready() && node.exclusion().is_none())
         .map(Node::name)
-        .filter(|other| *other != name && !cx.in_progress.iter().any(|node| node == other))
+        .filter(|other| *other != name && !cx.run.in_progress.iter().any(|node| node == other))
         .collect();
 
     let mut traffic = Traffic {
@@ -159,7 +161,8 @@ fn has_endpoint(cx: &Context<'_>, service: &Service, node: &str) -> bool {
             .iter()
             .all(|(key, value)| pod.labels.get(key) == Some(value))
     };
-    cx.cache
+    cx.observed
+        .cache
         .pods_on(node)
         .filter(|pod| pod.is_ready() && *pod.view.namespace == service.metadata.namespace)
         .any(|pod| is_selected(pod))

@@ -54,13 +54,14 @@ pub(super) struct NodeReturn {
 impl NodeReturn {
     /// Remembers the last pod statuses before the reboot, because the command can restart pods first.
     pub(super) fn follow_statuses(&mut self, cx: &Context<'_>, name: &str, residents: &Residents) {
-        let read_at = cx.nodes.read_at(name);
+        let read_at = cx.observed.nodes.read_at(name);
         let is_new_read = self
             .before_reboot
             .as_ref()
             .is_none_or(|old| old.read_at < read_at);
         if is_new_read && !has_rebooted(cx, name, residents) && cx.await_watches().is_ok() {
             let stamps = cx
+                .observed
                 .cache
                 .pods_on(name)
                 .map(|pod| pod.stamp.clone())
@@ -112,7 +113,7 @@ impl NodeReturn {
         self.poll_lease(cx, name, freshness)?;
         cx.read(Request::GetNode(name.to_owned()), freshness)?;
         self.follow_statuses(cx, name, residents);
-        if cx.nodes.is_deleted(name) {
+        if cx.observed.nodes.is_deleted(name) {
             return Ok(());
         }
 
@@ -151,7 +152,7 @@ impl NodeReturn {
         self.has_residents = false;
         self.poll_lease(cx, name, Freshness::Polled(since, SLOW_POLL_INTERVAL))?;
         self.follow_statuses(cx, name, residents);
-        if cx.nodes.is_deleted(name) {
+        if cx.observed.nodes.is_deleted(name) {
             return Ok(());
         }
         await_ready(cx, name)?;
@@ -163,7 +164,7 @@ impl NodeReturn {
             self.lease_times.clear();
         }
 
-        let pods = cx.cache.pods_on(name).map(AsRef::as_ref);
+        let pods = cx.observed.cache.pods_on(name).map(AsRef::as_ref);
         let is_current = |pod: &Pod| !has_rebooted || self.follows_reboot(pod, residents);
         let mut awaited = Vec::new();
         let mut warnings = Vec::new();
@@ -224,7 +225,7 @@ impl NodeReturn {
 }
 
 fn describe(cx: &Context<'_>, MissingResident { workload, pod }: MissingResident) -> WaitMessage {
-    let cached = pod.as_ref().and_then(|name| cx.cache.pod(name));
+    let cached = pod.as_ref().and_then(|name| cx.observed.cache.pod(name));
     let message = if cached.is_some_and(|pod| pod.is_ready()) {
         format!("the status of {workload} can be from before the reboot")
     } else {
@@ -235,13 +236,14 @@ fn describe(cx: &Context<'_>, MissingResident { workload, pod }: MissingResident
 
 /// The kubelet reports its boot ID together with the node's conditions, so those are then current too.
 fn has_rebooted(cx: &Context<'_>, name: &str, residents: &Residents) -> bool {
-    cx.nodes
+    cx.observed
+        .nodes
         .get(name)
         .is_some_and(|node| residents.has_rebooted(node) == Some(true))
 }
 
 fn await_ready(cx: &Context<'_>, name: &str) -> Flow {
-    match cx.nodes.get(name) {
+    match cx.observed.nodes.get(name) {
         Some(node) if node.metadata.deletion_timestamp.is_some() => {
             Err(Pause::waiting("the Node is being deleted"))
         }

@@ -195,7 +195,7 @@ impl NodeRun {
             self.phase,
             Phase::AwaitingJobs | Phase::Cordoning | Phase::Draining | Phase::Drained
         );
-        if precedes_command && (cx.stop.is_some() || cx.nodes.is_deleted(&self.name)) {
+        if precedes_command && (cx.run.stop.is_some() || cx.observed.nodes.is_deleted(&self.name)) {
             return Ok(self.withdraw(cx));
         }
         if self.phase == Phase::Cordoning && cx.is_taken(&self.name) {
@@ -240,17 +240,17 @@ impl NodeRun {
     fn stay_queued(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let may_be_maintained =
             self.record.step >= Step::Maintained || self.execution == Execution::Current;
-        if cx.nodes.is_deleted(&self.name) && !may_be_maintained {
+        if cx.observed.nodes.is_deleted(&self.name) && !may_be_maintained {
             let event = Event::new(EventKind::NodeSkipped, Some(&self.name))
                 .with("another client deleted the Node");
-            cx.events.push(event);
-            cx.summary.deleted.push(self.name.clone());
-            cx.replacements.finish_node(&self.name, cx.server_time());
+            cx.outbox.events.push(event);
+            cx.run.summary.deleted.push(self.name.clone());
+            cx.finish_node(&self.name);
             return Ok(Phase::Deleted);
         }
 
         self.follow_foreign_cordon(cx);
-        if cx.stop.is_none() && self.record.step == Step::Maintained {
+        if cx.run.stop.is_none() && self.record.step == Step::Maintained {
             cx.await_watches()?;
             self.claim(cx);
             self.expect_stranded_pods(cx);
@@ -259,8 +259,8 @@ impl NodeRun {
         }
 
         // A crashed attempt can have left several nodes cordoned, and only one starts first.
-        let must_wait = cx.stop.is_some()
-            || !cx.in_progress.is_empty()
+        let must_wait = cx.run.stop.is_some()
+            || !cx.run.in_progress.is_empty()
             || self.timer.elapsed(cx.now) >= MAX_HOLD;
         if (must_wait && self.strands_pods(cx)) || self.must_undo_crashed_run(cx) {
             return Ok(self.withdraw(cx));
@@ -270,7 +270,7 @@ impl NodeRun {
     }
 
     fn follow_foreign_cordon(&mut self, cx: &Context<'_>) {
-        let Some(node) = cx.nodes.get(&self.name) else {
+        let Some(node) = cx.observed.nodes.get(&self.name) else {
             return;
         };
         if self.record.keeps_cordon && !node.spec.unschedulable {
@@ -314,7 +314,8 @@ impl NodeRun {
     /// leave, or if an evicted pod has waited too long for the node.
     fn drain(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let is_held_too_long = cx
-            .unhealthy_since
+            .updates
+            .unhealthy_since()
             .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
         if is_held_too_long && self.strands_pods(cx) {
             return self.requeue(cx, "its command cannot start, and an evicted pod needs it");
@@ -340,8 +341,8 @@ impl NodeRun {
     }
 
     fn finish(&mut self, cx: &mut Context<'_>) -> Phase {
-        cx.replacements.finish_node(&self.name, cx.server_time());
-        cx.summary.finished.push(self.name.clone());
+        cx.finish_node(&self.name);
+        cx.run.summary.finished.push(self.name.clone());
         cx.emit(EventKind::NodeFinished, &self.name);
         self.emptying = Emptying::default();
         Phase::Finished
@@ -363,7 +364,7 @@ impl NodeRun {
             .chain(&self.record.stranded);
         let mut down_since = BTreeMap::new();
         for workload in workloads {
-            if let Some(outages) = cx.cache.outages.get(workload)
+            if let Some(outages) = cx.run.outages.workloads.get(workload)
                 && let Some(since) = outages.without_pod.since
             {
                 down_since.insert(workload.clone(), since);
@@ -378,17 +379,18 @@ impl NodeRun {
 
     /// Lets the run wait for the pods that an earlier attempt has evicted.
     fn expect_stranded_pods(&self, cx: &mut Context<'_>) {
-        cx.replacements.resume_node(&self.name);
+        cx.run.replacements.resume_node(&self.name);
 
         // The records of version 0.6.0 have only these.
         for workload in &self.record.stranded {
             let has_pending_pod = cx
+                .observed
                 .cache
                 .active_pods(workload)
                 .any(|pod| pod.view.phase == PodPhase::Pending);
-            if has_pending_pod && !cx.replacements.is_unrecovered(workload) {
-                let expected_pods = cx.cache.ready_pods(workload) as u32 + 1;
-                let recovery = &mut cx.replacements.moved(workload, &self.name).recovery;
+            if has_pending_pod && !cx.run.replacements.is_unrecovered(workload) {
+                let expected_pods = cx.observed.cache.ready_pods(workload) as u32 + 1;
+                let recovery = &mut cx.run.replacements.moved(workload, &self.name).recovery;
                 recovery.pods = recovery.pods.max(expected_pods);
                 recovery.may_fail = true;
             }
@@ -400,7 +402,7 @@ impl NodeRun {
 /// What the dispatcher does with a queued node.
 impl NodeRun {
     pub(super) fn start(&mut self, cx: &mut Context<'_>, plan: NodePlan) {
-        debug_assert!(cx.stop.is_none(), "{} starts after the stop", self.name);
+        debug_assert!(cx.run.stop.is_none(), "{} starts after the stop", self.name);
         self.occupy(cx);
         self.expect_stranded_pods(cx);
         self.jobs.clear();
@@ -448,7 +450,7 @@ impl NodeRun {
     pub(super) fn running_jobs(&self, cx: &Context<'_>) -> Vec<WaitMessage> {
         self.jobs
             .iter()
-            .filter_map(|(name, job)| Some((cx.cache.pod(name)?, job)))
+            .filter_map(|(name, job)| Some((cx.observed.cache.pod(name)?, job)))
             .filter(|(pod, _)| pod.view.is_active() && pod.is_on(&self.name))
             .map(|(pod, job)| WaitMessage::for_pod(pod, consent::describe_job(job)))
             .collect()

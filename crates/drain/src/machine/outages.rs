@@ -1,9 +1,73 @@
 //! Measures how long a workload, or one of its roles, has too few ready pods.
 
-use belay_forecast::RoleService;
+use std::collections::BTreeMap;
+
+use belay_core::quorum;
+use belay_forecast::{RoleService, WorkloadId};
 use jiff::{SignedDuration, Timestamp};
 
+use super::cache::Cache;
 use crate::pod::Pod;
+
+/// The outages that a run measures.
+#[derive(Default)]
+pub(super) struct OutageLog {
+    /// The workloads that the run has moved.
+    pub(super) workloads: BTreeMap<WorkloadId, Outages>,
+    /// These are measured from the start, because a cordon already moves a role.
+    pub(super) roles: BTreeMap<WorkloadId, Vec<RoleOutage>>,
+    /// The starts of an earlier attempt's outages, until the first list shows which of them continue.
+    pub(super) earlier: BTreeMap<WorkloadId, Timestamp>,
+}
+
+impl OutageLog {
+    pub(super) fn new(role_services: &[RoleService]) -> Self {
+        let mut log = Self::default();
+        for role in role_services {
+            let outages = log.roles.entry(role.workload.clone()).or_default();
+            outages.push(RoleOutage {
+                role: role.clone(),
+                outage: Outage::default(),
+            });
+        }
+        log
+    }
+
+    /// Starts to measure a workload's outages.
+    pub(super) fn track(&mut self, cache: &Cache, workload: &WorkloadId) {
+        let majority = cache
+            .stateful_set(workload)
+            .and_then(|scale| quorum::majority(scale.members as usize));
+        self.workloads.entry(workload.clone()).or_default().majority = majority.unwrap_or(0);
+    }
+
+    /// Follows a change of one of the workload's pods.
+    pub(super) fn measure(&mut self, cache: &Cache, workload: &WorkloadId, now: Timestamp) {
+        if let Some(outages) = self.workloads.get_mut(workload) {
+            outages.measure(cache.ready_pods(workload), now);
+        }
+        for outage in self.roles.get_mut(workload).into_iter().flatten() {
+            outage.measure(cache.pods_of(workload).map(AsRef::as_ref), now);
+        }
+    }
+
+    /// Follows a list of all pods. Takes over the outages of an earlier attempt whose workloads still have no ready pod.
+    pub(super) fn measure_all(&mut self, cache: &Cache, now: Timestamp) {
+        for (workload, since) in std::mem::take(&mut self.earlier) {
+            if cache.ready_pods(&workload) == 0 {
+                let outages = self.workloads.entry(workload).or_default();
+                outages.without_pod.since = Some(since.min(now));
+                outages.began_earlier = true;
+            }
+        }
+
+        let tracked = self.workloads.keys().chain(self.roles.keys());
+        let tracked: Vec<WorkloadId> = tracked.cloned().collect();
+        for workload in &tracked {
+            self.measure(cache, workload, now);
+        }
+    }
+}
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Outages {
@@ -18,7 +82,7 @@ pub(super) struct Outages {
 }
 
 impl Outages {
-    pub(super) fn measure(&mut self, ready_pods: usize, now: Timestamp) {
+    fn measure(&mut self, ready_pods: usize, now: Timestamp) {
         self.without_pod.update(ready_pods == 0, now);
         self.below_majority.update(ready_pods < self.majority, now);
     }
@@ -36,7 +100,7 @@ pub(super) struct RoleOutage {
 
 impl RoleOutage {
     /// `pods` are those of the role's workload.
-    pub(super) fn measure<'a>(&mut self, mut pods: impl Iterator<Item = &'a Pod>, now: Timestamp) {
+    fn measure<'a>(&mut self, mut pods: impl Iterator<Item = &'a Pod>, now: Timestamp) {
         let is_selected = |pod: &Pod| {
             let mut selector = self.role.selector.iter();
             selector.all(|(key, value)| pod.labels.get(key) == Some(value))

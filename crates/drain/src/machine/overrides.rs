@@ -24,7 +24,7 @@ pub(super) fn may_delete(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
     };
 
     // Each removal can use up an overlapping budget that is open, and the API server does not check that for a deletion.
-    if budgets.len() > 1 && cx.requests.has_removal_in_flight() {
+    if budgets.len() > 1 && cx.outbox.requests.has_removal_in_flight() {
         return Ok(false);
     }
 
@@ -39,7 +39,10 @@ pub(super) fn may_delete(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
             ..cx.options.query.clone()
         },
     };
-    cx.read(request.clone(), Freshness::Since(cx.requests.removed_at))?;
+    cx.read(
+        request.clone(),
+        Freshness::Since(cx.outbox.requests.removed_at),
+    )?;
     let Reply::Plan(plan) = &*cx.read(request, Freshness::Within(FORECAST_MAX_AGE))? else {
         return Err(Pause::wrong_reply());
     };
@@ -59,7 +62,7 @@ pub(super) fn report_deletion(cx: &mut Context<'_>, node: &str, pod: &Pod) {
     let budgets = overrides.budgets.get(&pod.workload).into_iter().flatten();
 
     let message = format!("despite PodDisruptionBudget {}", list_at_most(budgets, 10));
-    cx.events.push(Event {
+    cx.outbox.events.push(Event {
         pod: Some(pod.name()),
         ..Event::new(EventKind::Deleted, Some(node)).with(message)
     });
@@ -69,7 +72,8 @@ pub(super) fn report_deletion(cx: &mut Context<'_>, node: &str, pod: &Pod) {
 pub(super) fn add_to_summary(cx: &mut Context<'_>, pod: &Pod) {
     let overrides = &cx.proposal.plan.forecast.handovers.overrides;
     let budgets = overrides.budgets.get(&pod.workload).into_iter().flatten();
-    cx.summary
+    cx.run
+        .summary
         .overridden_budgets
         .extend(budgets.map(|budget| OverriddenBudget {
             budget: budget.clone(),

@@ -32,17 +32,20 @@ pub(super) fn find(
 /// Returns whether the peer lacks a pod that can become available before the plan's node returns.
 pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
     let pods: Vec<PodView> = cx
+        .observed
         .cache
         .active_pods(peer)
-        .filter(|pod| !cx.evicted.contains(pod.uid()))
+        .filter(|pod| !cx.run.evicted.contains(pod.uid()))
         .map(|pod| pod.view.clone())
         .collect();
     let is_terminating = cx
+        .observed
         .cache
         .pods_of(peer)
         .any(|pod| is_terminating(cx, pod) && !is_pinned(plan, pod));
-    let scale = cx.cache.scale(peer);
+    let scale = cx.observed.cache.scale(peer);
     let awaited = cx
+        .run
         .replacements
         .awaited
         .iter()
@@ -52,7 +55,7 @@ pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId
         pods: &pods,
         min_ready_seconds: scale.map_or(0, |scale| scale.min_ready_seconds),
         needed: awaited.map_or(0, |awaited| awaited.needed),
-        drained_since: plan.started_at + cx.skew,
+        drained_since: plan.started_at + cx.observed.skew,
         is_terminating,
         expects_node: awaited.is_some_and(|awaited| expects_node(cx, plan, awaited)),
     };
@@ -65,7 +68,7 @@ pub(super) fn describe(cx: &Context<'_>, plan: &NodePlan, workload: &WorkloadId)
     let Some(peer) = peers.iter().find(|peer| is_recovering(cx, plan, peer)) else {
         return "another StatefulSet with the same Service loses its pod first".to_owned();
     };
-    let problem = cx.cache.describe_problem(peer);
+    let problem = cx.observed.cache.describe_problem(peer);
     format!("{peer} has the same Service, and must recover first{problem}")
 }
 
@@ -73,7 +76,7 @@ pub(super) fn describe(cx: &Context<'_>, plan: &NodePlan, workload: &WorkloadId)
 fn is_terminating(cx: &Context<'_>, pod: &Pod) -> bool {
     match pod.deletion_timestamp {
         Some(deadline) => cx.server_time().duration_since(deadline) < STALL_WAIT,
-        None => cx.evicted.contains(pod.uid()),
+        None => cx.run.evicted.contains(pod.uid()),
     }
 }
 
@@ -84,7 +87,11 @@ fn is_pinned(plan: &NodePlan, pod: &Pod) -> bool {
 
 fn expects_node(cx: &Context<'_>, plan: &NodePlan, awaited: &AwaitedWorkload) -> bool {
     let peer = &awaited.workload;
-    let is_unschedulable = cx.cache.active_pods(peer).any(|pod| pod.view.unschedulable);
+    let is_unschedulable = cx
+        .observed
+        .cache
+        .active_pods(peer)
+        .any(|pod| pod.view.unschedulable);
 
     // The forecast shows only that some pod of the peer is stranded, and another one can still be moving.
     if plan.handovers.stranded.contains(peer) {
@@ -103,9 +110,16 @@ fn expects_node(cx: &Context<'_>, plan: &NodePlan, awaited: &AwaitedWorkload) ->
         return true;
     }
 
-    let other_node_returns =
-        cx.has_exec() && cx.replacements.origins(peer).any(|node| *node != plan.node);
+    let other_node_returns = cx.has_exec()
+        && cx
+            .run
+            .replacements
+            .origins(peer)
+            .any(|node| *node != plan.node);
     // The controller and the scheduler need time to react.
-    let is_recent = cx.cache.has_changed_since(peer, cx.now - STALL_WAIT);
+    let is_recent = cx
+        .observed
+        .cache
+        .has_changed_since(peer, cx.now - STALL_WAIT);
     other_node_returns || is_recent || cx.options.query.scale_up
 }

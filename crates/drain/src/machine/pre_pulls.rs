@@ -1,7 +1,7 @@
 //! Pulls the images of each pod that is down while it moves, before its eviction.
 //!
 //! A pre-pull can outlast its node's drain, because it attracts the replacement. So the machine owns all of them. A node
-//! adds its own to [`Context::new_pre_pulls`], and evicts no pod of a workload in [`Context::awaited_images`].
+//! orders its own through [`Context::own_pods`], which also shows the workloads that await images.
 
 mod attempt;
 mod deletions;
@@ -24,7 +24,7 @@ pub(super) struct PrePulls {
 impl PrePulls {
     /// Accepts the new orders, advances the pre-pulls if the watches work, and updates the workloads that await images.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        for order in std::mem::take(&mut cx.new_pre_pulls) {
+        for order in cx.own_pods.take_orders() {
             // The forecast for a late pod repeats the node's other pre-pulls.
             if !self.current.iter().any(|known| known.fulfills(&order)) {
                 self.current.push(PrePull::new(order));
@@ -34,11 +34,9 @@ impl PrePulls {
         if cx.await_watches().is_ok() {
             self.current.retain_mut(|pre_pull| pre_pull.advance(cx));
         }
-        cx.awaited_images = self
-            .current
-            .iter()
-            .filter_map(|pre_pull| pre_pull.wait(cx))
-            .collect();
+        let waits = self.current.iter().filter_map(|pre_pull| pre_pull.wait(cx));
+        let waits = waits.collect();
+        cx.own_pods.set_image_waits(waits);
 
         self.deletions.advance(cx);
     }

@@ -87,17 +87,19 @@ struct GroupedFindings<'p> {
 /// Returns what the run is still waiting for.
 pub(super) fn progress(cx: &Context<'_>) -> Progress {
     // The clients of a workload that is down can be unready too.
-    let mut missing_pods = if cx.replacements.has_outage() {
-        cx.cache.unready_since(cx.started_at + cx.skew)
+    let mut missing_pods = if cx.run.replacements.has_outage() {
+        cx.observed
+            .cache
+            .unready_since(cx.run.started_at + cx.observed.skew)
     } else {
         BTreeMap::new()
     };
-    for awaited in &cx.replacements.awaited {
+    for awaited in &cx.run.replacements.awaited {
         missing_pods.insert(awaited.workload.clone(), awaited.missing);
     }
 
     Progress {
-        nodes: [cx.in_progress.clone(), cx.nodes_of_other_runs()].concat(),
+        nodes: [cx.run.in_progress.clone(), cx.nodes_of_other_runs()].concat(),
         missing_pods,
         can_reorder: false,
     }
@@ -117,7 +119,7 @@ impl Recheck {
 
         handovers::try_all(cx, &self.node, &plan.handovers)?;
         // The forecast can be older than the rejection of a handover, and would then still assume that handover.
-        if self.since < cx.rejected_at {
+        if self.since < cx.run.rejected_at {
             self.since = cx.now;
             return Err(Pause::Pending);
         }
@@ -145,7 +147,7 @@ impl Recheck {
         let nodes = std::iter::once(&self.node)
             .chain(self.later_nodes.iter().filter(|name| !is_in_progress(name)))
             .chain(&self.progress.nodes)
-            .filter(|name| !cx.nodes.is_deleted(name))
+            .filter(|name| !cx.observed.nodes.is_deleted(name))
             .cloned()
             .collect();
         let mut query = DrainQuery {
@@ -155,13 +157,13 @@ impl Recheck {
             ..cx.options.query.clone()
         };
 
-        for workload in cx.detachable.keys() {
+        for workload in cx.run.detachable.keys() {
             if !handovers::is_rejected(cx, workload) {
                 continue;
             }
             query.skipped.push(workload.clone());
             // A rejection is permanent. While the run can still be refused, forecast all nodes and not only the next.
-            if !cx.has_written && self.progress.nodes.is_empty() {
+            if !cx.run.has_written && self.progress.nodes.is_empty() {
                 query.progress = None;
             }
         }
@@ -179,7 +181,7 @@ impl Recheck {
             query: self.query(cx),
         };
         let freshness = Freshness::Since(self.since);
-        let result = cx.requests.fetch(request, freshness, cx.now)?;
+        let result = cx.outbox.requests.fetch(request, freshness, cx.now)?;
 
         let problem = match result.as_deref() {
             Ok(Reply::Plan(plan)) => {
@@ -234,7 +236,7 @@ impl Recheck {
             .map(|finding| finding.workload.clone())
             .collect();
         let is_rejected = |workload: &WorkloadId| handovers::is_rejected(cx, workload);
-        if !cx.has_written && workloads.iter().any(is_rejected) {
+        if !cx.run.has_written && workloads.iter().any(is_rejected) {
             return Err(Pause::Stop(Stop::Refused(message)));
         }
 
@@ -263,7 +265,7 @@ impl Recheck {
 
             // No wait for another run avoids the harm of a rejected handover.
             let is_alone =
-                self.is_alone || (!cx.has_written && handovers::is_rejected(cx, workload));
+                self.is_alone || (!cx.run.has_written && handovers::is_rejected(cx, workload));
 
             match concern(cx, plan, node, finding).reaction(is_alone) {
                 Reaction::AwaitJob if finding.nodes.iter().any(|name| name == node) => {

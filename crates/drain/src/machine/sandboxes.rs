@@ -24,7 +24,7 @@ pub(super) fn is_missing(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
         return Ok(false);
     }
 
-    let freshness = Freshness::Polled(cx.started_at, POLL_INTERVAL);
+    let freshness = Freshness::Polled(cx.run.started_at, POLL_INTERVAL);
     match *cx.read(Request::GetSandbox(view.object()), freshness)? {
         Reply::Sandbox(Sandbox::Created | Sandbox::Untried) => Ok(false),
         Reply::Sandbox(Sandbox::Failed) => Ok(true),

@@ -23,28 +23,28 @@ use crate::summary::{Downtime, ServiceDowntime, Summary};
 pub(super) fn read_cluster(cx: &mut Context<'_>, since: Timestamp) -> Flow {
     cx.read(Request::ListNodes, Freshness::Since(since))?;
 
-    for index in 0..cx.summary.jobs.len() {
-        let request = Request::GetJobFailure(cx.summary.jobs[index].workload.clone());
+    for index in 0..cx.run.summary.jobs.len() {
+        let request = Request::GetJobFailure(cx.run.summary.jobs[index].workload.clone());
         let Reply::JobFailure(has_failed) = *cx.read(request, Freshness::Since(since))? else {
             return Err(Pause::wrong_reply());
         };
-        cx.summary.jobs[index].failed = has_failed;
+        cx.run.summary.jobs[index].failed = has_failed;
     }
 
     let is_named = matches!(cx.options.query.nodes, NodeSelection::Named(_));
-    if !cx.has_exec() && !is_named && cx.has_written {
+    if !cx.has_exec() && !is_named && cx.run.has_written {
         find_joined_nodes(cx, since)?;
     }
 
     // A run that has not stopped has just passed this check.
-    if cx.stop.is_some() {
+    if cx.run.stop.is_some() {
         let unhealthy: BTreeSet<String> = health::defects(cx)?
             .into_iter()
             .map(|defect| defect.node)
-            .chain(cx.summary.unhealthy.clone())
-            .chain(cx.broken.clone())
+            .chain(cx.run.summary.unhealthy.clone())
+            .chain(cx.updates.broken().cloned())
             .collect();
-        cx.summary.unhealthy = Vec::from_iter(unhealthy);
+        cx.run.summary.unhealthy = Vec::from_iter(unhealthy);
     }
     Ok(())
 }
@@ -55,14 +55,14 @@ fn find_joined_nodes(cx: &mut Context<'_>, since: Timestamp) -> Flow {
     cx.await_watches()?;
     let proposal = cx.proposal;
     let mut changed = Vec::new();
-    for node in cx.nodes.iter() {
+    for node in cx.observed.nodes.iter() {
         let name = node.name();
         let before = proposal.nodes.get(name);
         let is_planned = proposal.plan.nodes.iter().any(|planned| planned == name);
         if is_planned || before.is_some_and(|before| before.labels() == node.labels()) {
             continue;
         }
-        if !evictable(cx, cx.cache.pods_on(name).map(AsRef::as_ref))?.is_empty() {
+        if !evictable(cx, cx.observed.cache.pods_on(name).map(AsRef::as_ref))?.is_empty() {
             changed.push(name.to_owned());
         }
     }
@@ -88,13 +88,13 @@ fn find_joined_nodes(cx: &mut Context<'_>, since: Timestamp) -> Flow {
             list_at_most(&changed, 10)
         ));
     }
-    cx.summary.joined = changed;
+    cx.run.summary.joined = changed;
     Ok(())
 }
 
 /// Takes the summary from the context, and adds the state of the nodes and the measured outages, with the worst first.
 pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
-    let mut summary = std::mem::take(&mut cx.summary);
+    let mut summary = std::mem::take(&mut cx.run.summary);
 
     for node in nodes {
         let NodeRun { name, phase, .. } = node;
@@ -104,20 +104,20 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
         if !matches!(phase, Phase::Finished | Phase::Skipped | Phase::Deleted) {
             summary.remaining.push(name.clone());
         }
-        if cx.nodes.is_cordoned(name) {
+        if cx.observed.nodes.is_cordoned(name) {
             summary.cordoned.push(name.clone());
         }
     }
 
-    let broken = cx.broken.iter();
+    let broken = cx.updates.broken();
     let finished_earlier = broken.filter(|name| cx.proposal.finished.contains(name));
     for name in finished_earlier.chain(cx.proposal.blocked.keys()) {
-        if cx.nodes.is_cordoned(name) {
+        if cx.observed.nodes.is_cordoned(name) {
             summary.cordoned.push(name.clone());
         }
     }
 
-    for (workload, outages) in &cx.cache.outages {
+    for (workload, outages) in &cx.run.outages.workloads {
         if !needs_pods(cx, workload) {
             continue;
         }
@@ -143,7 +143,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
         ))
     });
 
-    for RoleOutage { role, outage } in cx.cache.role_outages.values().flatten() {
+    for RoleOutage { role, outage } in cx.run.outages.roles.values().flatten() {
         let observed_seconds = outage.seconds(cx.now);
         if observed_seconds > 0 && needs_pods(cx, &role.workload) {
             summary.services.push(ServiceDowntime {
@@ -159,7 +159,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
 
 /// A workload that was deleted or scaled to zero after its move is not down.
 fn needs_pods(cx: &Context<'_>, workload: &WorkloadId) -> bool {
-    match cx.cache.scale(workload) {
+    match cx.observed.cache.scale(workload) {
         Some(scale) => scale.replicas > 0,
         None => !matches!(workload.kind(), "Deployment" | "StatefulSet"),
     }

@@ -22,7 +22,7 @@ impl Context<'_> {
         request: Request,
         freshness: Freshness,
     ) -> Flow<Rc<Reply>> {
-        let result = self.requests.fetch(request, freshness, self.now)?;
+        let result = self.outbox.requests.fetch(request, freshness, self.now)?;
         result.map_err(Pause::from)
     }
 
@@ -34,9 +34,13 @@ impl Context<'_> {
 
     /// Lists the nodes repeatedly while that alone shows when the connection returns, or another run's node is finished.
     pub(in crate::machine) fn poll_nodes(&mut self) {
-        let has_other_run = self.nodes.iter().any(|node| self.claimant.is_taken(node));
-        if self.is_disconnected || has_other_run {
-            let freshness = Freshness::Polled(self.started_at, RENEWAL_INTERVAL);
+        let has_other_run = self
+            .observed
+            .nodes
+            .iter()
+            .any(|node| self.observed.claimant.is_taken(node));
+        if self.observed.is_disconnected || has_other_run {
+            let freshness = Freshness::Polled(self.run.started_at, RENEWAL_INTERVAL);
             // Whoever needs the nodes reports a failure.
             let _ = self.read(Request::ListNodes, freshness);
         }
@@ -44,7 +48,7 @@ impl Context<'_> {
 
     /// Reads a node, unless any request has shown it since this time.
     pub(in crate::machine) fn refresh_node(&mut self, name: &str, since: Timestamp) -> Flow {
-        if self.nodes.read_at(name) < Some(since) {
+        if self.observed.nodes.read_at(name) < Some(since) {
             self.read(Request::GetNode(name.to_owned()), Freshness::Since(since))?;
         }
         Ok(())
@@ -99,7 +103,7 @@ impl Context<'_> {
         node: &str,
     ) -> Flow<CommandStatus> {
         let command = Subject::Command(flag, node.to_owned());
-        let Some(response) = self.requests.outcome(&command) else {
+        let Some(response) = self.outbox.requests.outcome(&command) else {
             return Err(Pause::Pending);
         };
 

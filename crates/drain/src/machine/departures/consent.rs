@@ -57,9 +57,9 @@ pub(super) fn expectation(
         _ => None,
     };
 
-    let replicas = match cx.cache.scale(id) {
+    let replicas = match cx.observed.cache.scale(id) {
         Some(scale) => scale.replicas as usize,
-        None => cx.cache.active_pods(&pod.workload).count(),
+        None => cx.observed.cache.active_pods(&pod.workload).count(),
     };
 
     let flags = &cx.options.consent;
@@ -82,7 +82,7 @@ pub(in crate::machine) fn is_outage_accepted(cx: &Context<'_>, plan: &NodePlan, 
 /// still Pending, so the lack of a finding accepts only a pod that the forecast saw running.
 pub(super) fn awaits_job(cx: &Context<'_>, plan: &NodePlan, id: &WorkloadId, pod: &Pod) -> bool {
     let was_running =
-        pod.view.phase == PodPhase::Running && cx.cache.was_present_at(pod, plan.read_at);
+        pod.view.phase == PodPhase::Running && cx.observed.cache.was_present_at(pod, plan.read_at);
     // A pod without a controller has a finding in any phase.
     let was_judged = was_running || pod.controller == Controller::None;
     let is_accepted = cx.options.consent.covers_job(id) || (was_judged && !plan.jobs.contains(id));

@@ -46,7 +46,8 @@ pub(super) fn has_progressed(
     // A forecast that directly follows another node's start precedes that node's evictions, so `before` lacks them.
     let missing_now = &current.progress.missing_pods;
     let has_moved_since = delay.workloads.iter().any(|workload| {
-        !missing_now.contains_key(workload) && cx.cache.has_changed_since(workload, before.since)
+        !missing_now.contains_key(workload)
+            && cx.observed.cache.has_changed_since(workload, before.since)
     });
     if has_moved_since && !delay.is_blocked && age >= POLL_INTERVAL {
         return true;
@@ -82,11 +83,11 @@ pub(super) fn has_cause_changed(
     let budgets = read_budgets(cx, &delay.workloads, freshness)?;
 
     let has_changed = budgets != *known_budgets
-        || cx.nodes.changed_at > since
+        || cx.observed.nodes.changed_at > since
         || delay
             .workloads
             .iter()
-            .any(|workload| cx.cache.has_changed_since(workload, since));
+            .any(|workload| cx.observed.cache.has_changed_since(workload, since));
     *known_budgets = budgets;
     Ok(has_changed)
 }

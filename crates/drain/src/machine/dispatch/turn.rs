@@ -12,7 +12,7 @@ use crate::protocol::Stop;
 /// Stops waiting for the overdue replacements of the workloads that `--accept` specifies. Returns whether there was one.
 pub(super) fn abandon_accepted_replacements(cx: &mut Context<'_>) -> bool {
     let mut overdue = Vec::new();
-    for awaited in &cx.replacements.awaited {
+    for awaited in &cx.run.replacements.awaited {
         if let Some((node, waited)) = &awaited.finished
             && cx.options.consent.covers(&awaited.workload)
             && cx.has_expired(*waited)
@@ -23,14 +23,14 @@ pub(super) fn abandon_accepted_replacements(cx: &mut Context<'_>) -> bool {
 
     for (node, workload) in &overdue {
         cx.warn_about_recovery(node, workload);
-        cx.replacements.abandon(workload);
+        cx.run.replacements.abandon(workload);
     }
     !overdue.is_empty()
 }
 
 /// Stops the run for a replacement that has not become available within `--timeout`.
 pub(super) fn check_overdue_replacements(cx: &mut Context<'_>) -> Flow {
-    let overdue = cx.replacements.awaited.iter().find_map(|awaited| {
+    let overdue = cx.run.replacements.awaited.iter().find_map(|awaited| {
         let (node, waited) = awaited.finished.as_ref()?;
         let is_overdue = cx.has_expired(*waited);
         is_overdue.then(|| (format!("node {node}"), awaited.wait.to_string()))
@@ -48,8 +48,8 @@ pub(super) fn check_overdue_replacements(cx: &mut Context<'_>) -> Flow {
 pub(super) fn await_window(cx: &Context<'_>, nodes: &[NodeRun]) -> Flow {
     let window = Window {
         limit: cx.proposal.parallel,
-        in_progress: cx.in_progress.len(),
-        is_unproven: cx.has_exec() && !cx.has_proven_command,
+        in_progress: cx.run.in_progress.len(),
+        is_unproven: cx.has_exec() && !cx.run.has_proven_command,
     };
     // The check of `--until` must see the effects of all earlier drains.
     let awaits_drain =
@@ -74,6 +74,7 @@ pub(super) fn await_window(cx: &Context<'_>, nodes: &[NodeRun]) -> Flow {
 /// Waits for the replacements that do not seem to start normally, because the cause could affect any pod.
 pub(super) fn await_failing_replacements(cx: &mut Context<'_>) -> Flow {
     let waits: Vec<WaitMessage> = cx
+        .run
         .replacements
         .awaited
         .iter()

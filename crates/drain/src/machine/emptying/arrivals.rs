@@ -36,6 +36,7 @@ impl Emptying {
 
         let mut arrivals = Arrivals::default();
         let unknown = cx
+            .observed
             .cache
             .pods_on(&self.plan.node)
             .map(AsRef::as_ref)
@@ -46,7 +47,7 @@ impl Emptying {
                 .as_ref()
                 .is_some_and(|uids| uids.contains(pod.uid()));
             let is_judged = self.judged_pods.contains(&pod.name())
-                || cx.cache.was_present_at(pod, self.plan.read_at);
+                || cx.observed.cache.was_present_at(pod, self.plan.read_at);
 
             let group = if !is_first && self.moved.contains(&pod.workload) {
                 &mut arrivals.returned
@@ -182,7 +183,7 @@ fn late_recheck(cx: &Context<'_>, node: &str, late: &BTreeSet<WorkloadId>) -> Re
     Recheck {
         since: cx.now,
         node: node.to_owned(),
-        later_nodes: cx.queued.clone(),
+        later_nodes: cx.run.queued.clone(),
         is_alone: recheck::is_idle(&progress),
         progress,
         late_workloads: None,

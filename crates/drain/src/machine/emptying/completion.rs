@@ -94,6 +94,7 @@ fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Times
     }
 
     let remaining: Vec<Rc<Pod>> = cx
+        .observed
         .cache
         .pods_on(node)
         .filter(|pod| !pod.view.is_finished())
@@ -106,7 +107,7 @@ fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Times
     let may_continue = !cx.has_exec() && cx.proposal.is_cordoned(node);
     // A leaked attachment never goes away, and must not cause a timeout.
     let awaits_all = may_continue
-        && cx.elapsed(cx.started_at) < STALL_WAIT
+        && cx.elapsed(cx.run.started_at) < STALL_WAIT
         && !cx.timeout.is_exceeded(STALL_WAIT * 2);
     let (awaited, others): (Vec<_>, Vec<_>) = attachments
         .into_iter()
@@ -149,7 +150,7 @@ fn await_empty_list(
 }
 
 fn check_cordon(cx: &Context<'_>, name: &str) -> Flow {
-    let node = cx.nodes.get(name);
+    let node = cx.observed.nodes.get(name);
     if node.is_some_and(|node| !node.spec.unschedulable) {
         return Err(Pause::failed(format!(
             "another client uncordoned node {name} during its drain; stop that client, and drain the node again"
@@ -164,6 +165,7 @@ fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Po
     for pod in returned.iter().filter(|pod| pod.is_serving()) {
         let workload = &pod.workload;
         let has_sibling = cx
+            .observed
             .cache
             .active_pods(workload)
             .any(|other| other.is_ready() && !other.is_on(&plan.node));

@@ -148,7 +148,7 @@ impl Emptying {
             cx.save(&self.plan.node, record)?;
         }
 
-        debug_assert!(cx.stop.is_none(), "a drain continues after the stop");
+        debug_assert!(cx.run.stop.is_none(), "a drain continues after the stop");
         debug_assert!(cx.await_watches().is_ok(), "a stale cache decides");
         let mut pods = Vec::new();
         for decision in due {
@@ -233,7 +233,7 @@ fn hold(
 
 /// Returns why the pod's eviction waits for a pre-pull. A pod that is down gains nothing from a slow pull.
 fn awaited_images<'a>(cx: &'a Context<'_>, decision: &PodDecision) -> Option<&'a str> {
-    let wait = cx.awaited_images.get(&decision.workload)?;
+    let wait = cx.own_pods.image_wait(&decision.workload)?;
     let is_awaited = wait.is_required || !decision.pod.is_down(cx.server_time());
     is_awaited.then_some(&wait.message)
 }
@@ -247,5 +247,8 @@ fn describe_harm(cx: &Context<'_>, workload: &WorkloadId, harm: EvictionHarm) ->
         EvictionHarm::NoMajority => "needs this pod for a majority of its members",
         EvictionHarm::SecondMember => "has another member that is not available",
     };
-    format!("{workload} {state}{}", cx.cache.describe_problem(workload))
+    format!(
+        "{workload} {state}{}",
+        cx.observed.cache.describe_problem(workload)
+    )
 }

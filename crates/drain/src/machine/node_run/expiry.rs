@@ -13,7 +13,7 @@ impl NodeRun {
         }
 
         let elapsed = self.timer.elapsed(cx.now);
-        let is_aborted = cx.signal == Some(Signal::Abort);
+        let is_aborted = cx.observed.signal == Some(Signal::Abort);
         if let Phase::Withdrawing { .. } = self.phase {
             let must_end = is_aborted || cx.must_give_up(elapsed);
             return must_end.then(|| self.fail(cx, Stop::Failed(self.timer.cause())));
@@ -21,7 +21,7 @@ impl NodeRun {
 
         // These phases only complete a write, which a withdrawal would wait for too.
         let is_recording = matches!(self.phase, Phase::Executed | Phase::Finishing);
-        if is_aborted || (cx.signal.is_some() && !is_recording) {
+        if is_aborted || (cx.observed.signal.is_some() && !is_recording) {
             return Some(self.fail(cx, Stop::Interrupted));
         }
 
@@ -33,7 +33,7 @@ impl NodeRun {
             _ if !cx.has_expired(elapsed) => None,
             Phase::Draining | Phase::Drained => self.expire_drain(cx),
             Phase::Verifying => {
-                cx.cordon_as_broken(&self.name);
+                health::cordon_as_broken(cx, &self.name);
                 let repair = health::advice([&self.name]);
                 let advice = match self.node_return.advice() {
                     Some(alternative) => format!("{repair}. {alternative}"),

@@ -24,40 +24,40 @@ impl NodeRun {
 
         // A new boot ID shows nothing if an earlier command can still cause it.
         let boot_id = match self.execution {
-            Execution::None => cx.nodes.get(&self.name).and_then(Node::boot_id),
+            Execution::None => cx.observed.nodes.get(&self.name).and_then(Node::boot_id),
             Execution::Earlier | Execution::Current => None,
         };
-        let pods = cx.cache.pods_on(&self.name).map(AsRef::as_ref);
+        let pods = cx.observed.cache.pods_on(&self.name).map(AsRef::as_ref);
         let residents = self.record.residents.get_or_insert_default();
         residents.add(boot_id, pods);
         // An earlier command can have caused a condition.
         if self.execution == Execution::None
-            && let Some(node) = cx.nodes.get(&self.name)
+            && let Some(node) = cx.observed.nodes.get(&self.name)
         {
             residents.note_conditions(node);
         }
         cx.save(&self.name, &self.record)?;
 
         // The command can delete the Node with its record, so the series must also be stored on its holder.
-        if let Some(holder) = cx.series_holder.clone() {
+        if let Some(holder) = cx.run.series_holder.clone() {
             cx.marks(&holder).await_written()?;
         }
 
-        debug_assert!(cx.stop.is_none(), "a command starts after the stop");
+        debug_assert!(cx.run.stop.is_none(), "a command starts after the stop");
         debug_assert!(
             self.is_cordoned && self.record.step == Step::Started,
             "the command for {} starts outside its drain",
             self.name
         );
-        let is_alone =
-            cx.in_progress.len() == 1 && (cx.proposal.parallel == 1 || !cx.has_proven_command);
+        let is_alone = cx.run.in_progress.len() == 1
+            && (cx.proposal.parallel == 1 || !cx.run.has_proven_command);
         let request = Request::Run {
             flag: CommandFlag::Exec,
             node: self.name.clone(),
             is_alone,
         };
         cx.emit(EventKind::ExecStarted, &self.name);
-        cx.requests.send(request, cx.now);
+        cx.outbox.requests.send(request, cx.now);
         self.execution = Execution::Current;
         Ok(Phase::Executing)
     }
@@ -80,8 +80,8 @@ impl NodeRun {
         };
         if status.code != Some(0) {
             // Ctrl-C also reaches the command, which can end before Belay sees the signal.
-            if status.code.is_none() || cx.signal.is_some() {
-                cx.summary.interrupted_commands.push(self.name.clone());
+            if status.code.is_none() || cx.observed.signal.is_some() {
+                cx.run.summary.interrupted_commands.push(self.name.clone());
             }
             return Err(Pause::failed(format!(
                 "the command of --exec failed for node {} ({}); check the node before you uncordon it",
@@ -91,7 +91,7 @@ impl NodeRun {
 
         self.record.step = Step::Maintained;
         self.record.volumes.clear();
-        if cx.nodes.is_deleted(&self.name) {
+        if cx.observed.nodes.is_deleted(&self.name) {
             // The command can have registered the Node again.
             cx.marks(&self.name).read_since = cx.now;
         }
@@ -103,6 +103,7 @@ impl NodeRun {
         cx.save(&self.name, &self.record)?;
         cx.emit(EventKind::ExecFinished, &self.name);
         if cx
+            .observed
             .nodes
             .get(&self.name)
             .is_some_and(|node| !node.spec.unschedulable)
@@ -111,7 +112,7 @@ impl NodeRun {
             cx.warn(&self.name, message.to_owned());
         }
 
-        if cx.nodes.is_deleted(&self.name) {
+        if cx.observed.nodes.is_deleted(&self.name) {
             Ok(self.end_maintenance(cx))
         } else {
             Ok(Phase::Returning)
@@ -138,7 +139,7 @@ impl NodeRun {
     pub(super) fn await_health(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         cx.marks(&self.name).await_written()?;
         self.await_residents(cx)?;
-        if cx.nodes.is_deleted(&self.name) {
+        if cx.observed.nodes.is_deleted(&self.name) {
             return Ok(self.end_maintenance(cx));
         }
 
@@ -164,13 +165,13 @@ impl NodeRun {
 
         // Starting agents delay only further nodes. Broken ones also hold the commands of the nodes in progress.
         if cx.elapsed(self.node_return.ready_at) >= STALL_WAIT {
-            cx.maintained.insert(self.name.clone(), residents.clone());
+            cx.updates.watch(&self.name, residents.clone());
         }
         self.node_return
             .await_residents(cx, &self.name, residents, self.timer.since)?;
 
         residents.retain_agents();
-        cx.maintained.insert(self.name.clone(), residents.clone());
+        cx.updates.watch(&self.name, residents.clone());
         Ok(())
     }
 
@@ -179,15 +180,18 @@ impl NodeRun {
         self.test.delete_pod(cx);
         let residents = self.record.residents.get_or_insert_default();
         residents.retain_agents();
-        cx.maintained.insert(self.name.clone(), residents.clone());
+        cx.updates.watch(&self.name, residents.clone());
 
-        match cx.nodes.get(&self.name) {
+        match cx.observed.nodes.get(&self.name) {
             Some(node) if residents.has_rebooted(node) == Some(false) => {
-                cx.summary.not_rebooted.push(self.name.clone());
+                cx.run.summary.not_rebooted.push(self.name.clone());
             }
             Some(_) => {}
             // A later attempt must not maintain the node that replaces this one.
-            None => cx.series.replaced_after = cx.series.replaced_after.or(cx.proposal.newest_node),
+            None => {
+                cx.run.series.replaced_after =
+                    cx.run.series.replaced_after.or(cx.proposal.newest_node)
+            }
         }
 
         self.record.step = Step::Finished;
@@ -201,7 +205,7 @@ impl NodeRun {
         cx.save(&self.name, &self.record)?;
 
         if self.execution == Execution::Current {
-            cx.has_proven_command = true;
+            cx.run.has_proven_command = true;
         }
         Ok(self.finish(cx))
     }
@@ -209,9 +213,9 @@ impl NodeRun {
     /// Terminates a running command, and keeps new pods off a node that may have returned broken.
     pub(super) fn abort_maintenance(&mut self, cx: &mut Context<'_>) {
         let command = Subject::Command(CommandFlag::Exec, self.name.clone());
-        let was_running = cx.requests.terminate(&command);
+        let was_running = cx.outbox.requests.terminate(&command);
         if was_running {
-            cx.summary.interrupted_commands.push(self.name.clone());
+            cx.run.summary.interrupted_commands.push(self.name.clone());
         }
 
         // Its agents can still show their statuses from before the maintenance.

@@ -40,7 +40,7 @@ impl NodeRun {
             .emptying
             .moved
             .iter()
-            .flat_map(|workload| cx.cache.active_pods(workload));
+            .flat_map(|workload| cx.observed.cache.active_pods(workload));
         !self.record.stranded.is_empty() || replacements.any(|pod| pod.view.unschedulable)
     }
 
@@ -54,7 +54,7 @@ impl NodeRun {
         let since = &mut self.withdrawal.stuck_since;
         *since = is_stuck.then(|| since.unwrap_or(cx.now));
         since.is_some_and(|since| {
-            cx.elapsed(since) >= MAX_HOLD && cx.cache.is_listed_since(since + MAX_HOLD)
+            cx.elapsed(since) >= MAX_HOLD && cx.is_listed_since(since + MAX_HOLD)
         })
     }
 
@@ -64,9 +64,9 @@ impl NodeRun {
         if self.holder != ClaimHolder::CrashedRun {
             return false;
         }
-        match cx.stop {
+        match cx.run.stop {
             Some((_, Stop::Interrupted | Stop::TimedOut(_))) => true,
-            Some(_) => cx.has_written,
+            Some(_) => cx.run.has_written,
             None => false,
         }
     }
@@ -82,7 +82,7 @@ impl NodeRun {
     /// reverts its own cordon to regain the capacity, but a stop keeps that of a drained node for the next attempt.
     pub(super) fn withdraw(&mut self, cx: &mut Context<'_>) -> Phase {
         let keeps_cordon =
-            !cx.has_exec() || (cx.stop.is_some() && self.phase != Phase::AwaitingJobs);
+            !cx.has_exec() || (cx.run.stop.is_some() && self.phase != Phase::AwaitingJobs);
         if self.strands_pods(cx) || (!keeps_cordon && self.can_revert_cordon(cx)) {
             self.set_cordon(cx, false);
             self.record_outages(cx);
@@ -191,8 +191,8 @@ impl NodeRun {
         }
 
         let event = Event::new(EventKind::NodeSkipped, Some(&self.name)).with(cause);
-        cx.events.push(event);
-        cx.summary.skipped.push(self.name.clone());
+        cx.outbox.events.push(event);
+        cx.run.summary.skipped.push(self.name.clone());
     }
 
     pub(super) fn start_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
@@ -222,9 +222,9 @@ impl NodeRun {
     /// The claim remains, so that the next attempt returns the pods.
     pub(super) fn give_up_withdrawal(&mut self, cx: &mut Context<'_>, cause: &Stop) {
         self.holder = ClaimHolder::None;
-        cx.cleanup_problems.push(cause.to_string());
+        cx.run.cleanup_problems.push(cause.to_string());
 
-        if cx.stop.is_none() {
+        if cx.run.stop.is_none() {
             let message = format!("cannot revert the changes to node {}", self.name);
             cx.stop(&self.name, Stop::Failed(message));
         }
@@ -241,7 +241,7 @@ impl NodeRun {
 
     fn leave_remaining_pods(&self, cx: &mut Context<'_>) {
         self.emptying.cancel(cx);
-        cx.replacements.finish_node(&self.name, cx.server_time());
+        cx.finish_node(&self.name);
     }
 }
 
@@ -257,7 +257,11 @@ fn return_pods(cx: &mut Context<'_>, node: &str, since: Timestamp) -> Flow {
 
         let object = pod.view.object();
         let request = Request::Return(object.clone());
-        let Ok(result) = cx.requests.fetch(request, Freshness::Since(since), cx.now) else {
+        let Ok(result) = cx
+            .outbox
+            .requests
+            .fetch(request, Freshness::Since(since), cx.now)
+        else {
             is_pending = true;
             continue;
         };

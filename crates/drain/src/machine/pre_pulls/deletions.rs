@@ -37,7 +37,7 @@ impl Deletions {
     }
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        for name in std::mem::take(&mut cx.obsolete_pods) {
+        for name in cx.own_pods.take_obsolete() {
             self.add(name, cx.now);
         }
         self.add_leftovers(cx);
@@ -73,13 +73,13 @@ impl Deletions {
     /// Adds the pre-pull pods that other runs have left behind. Waits for the first write, because a run that is
     /// refused changes nothing.
     fn add_leftovers(&mut self, cx: &mut Context<'_>) {
-        if !cx.has_written || cx.await_watches().is_err() {
+        if !cx.run.has_written || cx.await_watches().is_err() {
             return;
         }
 
         let foreign = self.foreign.get_or_insert_with(|| ForeignPods {
             seen_at: cx.now,
-            unchecked: cx.cache.pre_pulls.values().cloned().collect(),
+            unchecked: cx.observed.cache.pre_pulls.values().cloned().collect(),
         });
         if foreign.unchecked.is_empty() {
             return;
@@ -106,7 +106,8 @@ fn may_be_in_use(cx: &Context<'_>, pod: &Pod) -> bool {
     if cx.proposal.claims.values().any(is_owner) {
         return false;
     }
-    cx.nodes
+    cx.observed
+        .nodes
         .iter()
         .filter_map(|node| Claim::read(&node.metadata))
         .any(|claim| is_owner(&claim))
@@ -119,7 +120,7 @@ fn await_deletion(cx: &mut Context<'_>, name: &str, since: Timestamp) -> Flow {
         request: PrePullRequest::Delete,
     };
     let freshness = Freshness::Since(since);
-    match cx.requests.fetch(request, freshness, cx.now)? {
+    match cx.outbox.requests.fetch(request, freshness, cx.now)? {
         Ok(_) => {}
         Err(failure) if failure.kind == ErrorKind::Gone => {}
         Err(failure) if failure.is_transient() => return Err(failure.into()),

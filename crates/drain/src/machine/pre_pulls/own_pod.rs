@@ -49,8 +49,8 @@ pub(super) struct OwnPod {
 
 /// Returns a `NAMESPACE/NAME` that no other pod has.
 pub(super) fn new_name(cx: &mut Context<'_>, namespace: &str) -> String {
-    cx.own_pods += 1;
-    format!("{namespace}/{NAME_PREFIX}{}-{}", cx.run_id(), cx.own_pods)
+    let number = cx.own_pods.next_number();
+    format!("{namespace}/{NAME_PREFIX}{}-{number}", cx.run_id())
 }
 
 /// Returns the result of a request about the pod that was sent at or after `since`. A transient failure becomes a wait.
@@ -65,6 +65,7 @@ pub(super) fn fetch(
         request,
     };
     match cx
+        .outbox
         .requests
         .fetch(request, Freshness::Since(since), cx.now)?
     {
@@ -106,7 +107,7 @@ impl OwnPod {
         }
 
         let is_new = self.is_new(cx);
-        match cx.cache.pre_pulls.get(&self.name) {
+        match cx.observed.cache.pre_pulls.get(&self.name) {
             Some(pod) if pod.view.is_active() => {
                 self.stage = Stage::Seen;
                 Ok(PodState::Active(Rc::clone(pod)))
@@ -152,7 +153,7 @@ impl OwnPod {
     /// Queues the deletion of the pod, if it can exist.
     pub(super) fn delete(self, cx: &mut Context<'_>) {
         if self.stage != Stage::DryRun {
-            cx.obsolete_pods.push(self.name);
+            cx.own_pods.discard(self.name);
         }
     }
 }

@@ -9,7 +9,8 @@ use super::attempt::{AttemptUpdate, PullAttempt};
 use super::own_pod::{KUBELET_REJECTION, MAX_PODS};
 use crate::consent;
 use crate::event::{Event, EventKind};
-use crate::machine::context::{Context, ImageWait, PrePullOrder};
+use crate::machine::context::Context;
+use crate::machine::own_pods::{ImageWait, PrePullOrder};
 use crate::machine::requests::Freshness;
 use crate::pod::Pod;
 use crate::protocol::Request;
@@ -111,6 +112,7 @@ impl PrePull {
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
         let PrePullOrder { node, planned, .. } = &self.order;
         let pod = cx
+            .observed
             .cache
             .pod(&planned.pod)
             .filter(|pod| pod.is_on(node))
@@ -120,10 +122,10 @@ impl PrePull {
         }
 
         let is_needed = match pod {
-            Some(pod) if pod.view.is_active() && !cx.evicted.contains(pod.uid()) => {
-                let is_draining = cx.in_progress.contains(node);
-                let is_departing = cx.replacements.departing.contains(pod.uid());
-                if is_draining && is_departing && cx.stop.is_none() {
+            Some(pod) if pod.view.is_active() && !cx.run.evicted.contains(pod.uid()) => {
+                let is_draining = cx.run.in_progress.contains(node);
+                let is_departing = cx.run.replacements.departing.contains(pod.uid());
+                if is_draining && is_departing && cx.run.stop.is_none() {
                     self.prepare_target(cx, &pod);
                 }
                 is_draining
@@ -226,7 +228,7 @@ impl PrePull {
         };
         if let Some(target) = target {
             let freshness = Freshness::Polled(self.order.started_at, TARGET_POLL_INTERVAL);
-            // The response updates `cx.nodes`. Until then, the last known state applies.
+            // The response updates `cx.observed.nodes`. Until then, the last known state applies.
             let _ = cx.read(Request::GetNode(target.clone()), freshness);
         }
     }
@@ -349,7 +351,7 @@ impl PrePull {
     }
 
     fn report(&self, cx: &mut Context<'_>, kind: EventKind) {
-        cx.events.push(Event {
+        cx.outbox.events.push(Event {
             pod: Some(self.order.planned.pod.clone()),
             message: self
                 .attempt
@@ -362,13 +364,18 @@ impl PrePull {
 
 /// Returns whether a node can no longer take the replacement.
 fn is_closed(cx: &Context<'_>, name: &str) -> bool {
-    cx.nodes.is_deleted(name) || cx.nodes.is_cordoned(name)
+    cx.observed.nodes.is_deleted(name) || cx.observed.nodes.is_cordoned(name)
 }
 
 /// Returns whether all replicas of the workload have a node other than this one.
 fn is_bound_elsewhere(cx: &Context<'_>, workload: &WorkloadId, node: &str) -> bool {
-    let replicas = cx.cache.scale(workload).map_or(1, |scale| scale.replicas);
+    let replicas = cx
+        .observed
+        .cache
+        .scale(workload)
+        .map_or(1, |scale| scale.replicas);
     let bound = cx
+        .observed
         .cache
         .active_pods(workload)
         .filter(|pod| pod.view.node.is_some() && !pod.is_on(node))
@@ -383,18 +390,19 @@ fn lacks_images(pod: &Pod) -> bool {
 
 /// Returns whether a workload has a pod that leaves `node`, and whose replacement may still pull images on `target`.
 fn handover_may_pull_on(cx: &Context<'_>, workload: &WorkloadId, node: &str, target: &str) -> bool {
-    let pods = || cx.cache.active_pods(workload);
+    let pods = || cx.observed.cache.active_pods(workload);
     let may_pull = !is_bound_elsewhere(cx, workload, node)
         || pods().any(|pod| pod.is_on(target) && lacks_images(pod));
-    let departing = &cx.replacements.departing;
+    let departing = &cx.run.replacements.departing;
     may_pull && pods().any(|pod| pod.is_on(node) && departing.contains(pod.uid()))
 }
 
 /// Returns whether the node is starting the replacement of a detached pod, which can be from any node in progress.
 fn pulls_for_handover(cx: &Context<'_>, node: &str) -> bool {
-    cx.cache
+    cx.observed
+        .cache
         .pods_on(node)
         .filter(|pod| lacks_images(pod))
-        .flat_map(|pod| cx.cache.active_pods(&pod.workload))
+        .flat_map(|pod| cx.observed.cache.active_pods(&pod.workload))
         .any(|pod| pod.is_detached_by_drain())
 }

@@ -53,7 +53,7 @@ impl NodeTest {
 
     fn omit(&mut self, cx: &mut Context<'_>, node: &str, cause: &str) {
         self.is_over = true;
-        if !std::mem::replace(&mut cx.has_omitted_test, true) {
+        if cx.own_pods.note_omitted_test() {
             let message = format!(
                 "the node gets no test pod: {cause}. Only the workloads' pods can show whether a finished node starts new pods"
             );

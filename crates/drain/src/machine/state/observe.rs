@@ -2,10 +2,12 @@
 
 use jiff::SignedDuration;
 
-use super::Context;
+use super::State;
+use crate::event::Event;
 use crate::machine::requests::Response;
 use crate::node::Node;
-use crate::protocol::{ErrorKind, Observation, Reply, Request, Stop};
+use crate::pod::Pod;
+use crate::protocol::{Change, ErrorKind, Observation, Reply, Request, Stop};
 
 /// The API server truncates its time to seconds, so a smaller difference shows no skew.
 const CLOCK_PRECISION: SignedDuration = SignedDuration::from_secs(2);
@@ -16,25 +18,41 @@ const SILENCE: SignedDuration = SignedDuration::from_secs(5);
 /// An overloaded API server can time out repeatedly, and must not get a list of all pods each time.
 const LIST_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
-impl Context<'_> {
+impl State<'_> {
     pub(in crate::machine) fn observe(&mut self, observation: Observation) {
         match observation {
-            Observation::Pods(change) => self.cache.update_pods(change, self.now),
-            Observation::ReplicaSets(change) => self.cache.update_index(change),
-            Observation::Deployments(change) => self.cache.update_index(change),
-            Observation::StatefulSets(change) => self.cache.update_stateful_sets(change),
-            Observation::Watches(state) => self.watches = state,
+            Observation::Pods(change) => self.observe_pods(change),
+            Observation::ReplicaSets(change) => self.observed.cache.update_index(change),
+            Observation::Deployments(change) => self.observed.cache.update_index(change),
+            Observation::StatefulSets(change) => self.observed.cache.update_stateful_sets(change),
+            Observation::Watches(state) => self.observed.watches = state,
             Observation::Response(id, result) => {
-                if let Some((request, response)) = self.requests.receive(id, result, self.now) {
+                if let Some((request, response)) =
+                    self.outbox.requests.receive(id, result, self.now)
+                {
                     self.observe_connection(&request, &response);
                     self.observe_nodes(&request, &response);
                 }
             }
             Observation::Signal(signal) => {
-                self.signal = self.signal.max(Some(signal));
-                let node = self.in_progress.first().cloned();
-                self.stop.get_or_insert((node, Stop::Interrupted));
+                self.observed.signal = self.observed.signal.max(Some(signal));
+                let node = self.run.in_progress.first().cloned();
+                self.run.stop.get_or_insert((node, Stop::Interrupted));
             }
+        }
+    }
+
+    fn observe_pods(&mut self, change: Change<Pod>) {
+        let workload = match &change {
+            Change::Listed(_) => None,
+            Change::Applied(pod) | Change::Deleted(pod) => Some(pod.workload.clone()),
+        };
+
+        let cache = &mut self.observed.cache;
+        cache.update_pods(change, self.now);
+        match workload {
+            Some(workload) => self.run.outages.measure(cache, &workload, self.now),
+            None => self.run.outages.measure_all(cache, self.now),
         }
     }
 
@@ -47,15 +65,15 @@ impl Context<'_> {
             return;
         }
 
+        let may_list = self.now.duration_since(self.observed.listed_at) >= LIST_INTERVAL;
         match &response.result {
-            Ok(_)
-                if self.is_disconnected && self.elapsed(self.cache.listed_at) >= LIST_INTERVAL =>
-            {
-                self.is_disconnected = false;
-                self.cache.needs_list.set(true);
+            Ok(_) if self.observed.is_disconnected && may_list => {
+                self.observed.is_disconnected = false;
+                self.outbox.needs_list.set(true);
             }
             Err(error) if error.kind == ErrorKind::Unavailable => {
-                self.is_disconnected |= self.elapsed(response.sent_at) >= SILENCE;
+                self.observed.is_disconnected |=
+                    self.now.duration_since(response.sent_at) >= SILENCE;
             }
             Ok(_) | Err(_) => {}
         }
@@ -65,15 +83,21 @@ impl Context<'_> {
     fn observe_nodes(&mut self, request: &Request, response: &Response) {
         match (request, response.result.as_deref()) {
             (_, Ok(Reply::Nodes(nodes))) => {
-                self.nodes.update_all(nodes, response.sent_at, self.now);
-                self.claimant
-                    .observe(self.nodes.iter(), response.sent_at, self.now);
+                self.observed
+                    .nodes
+                    .update_all(nodes, response.sent_at, self.now);
+                self.observed.claimant.observe(
+                    self.observed.nodes.iter(),
+                    response.sent_at,
+                    self.now,
+                );
             }
             (
                 Request::GetNode(name) | Request::PatchNode { node: name, .. },
                 Ok(Reply::Node(node)),
             ) => {
-                self.nodes
+                self.observed
+                    .nodes
                     .update(name, node.as_deref(), response.sent_at, self.now);
             }
             _ => {}
@@ -85,17 +109,18 @@ impl Context<'_> {
     }
 
     fn observe_patch(&mut self, name: &str, response: &Response) {
-        let event = self.marks(name).finish_patch(response);
+        let marks = self.run.marks.entry(name.to_owned()).or_default();
+        let event = marks.finish_patch(response);
         match response.result.as_deref() {
             Ok(Reply::Node(Some(node))) => {
-                self.has_written = true;
+                self.run.has_written = true;
                 self.measure_skew(node, response);
                 if let Some(kind) = event {
-                    self.emit(kind, name);
+                    self.outbox.events.push(Event::new(kind, Some(name)));
                 }
             }
             // A patch without a response can have taken effect.
-            Err(failure) if failure.kind == ErrorKind::Unavailable => self.has_written = true,
+            Err(failure) if failure.kind == ErrorKind::Unavailable => self.run.has_written = true,
             Ok(_) | Err(_) => {}
         }
     }
@@ -103,7 +128,7 @@ impl Context<'_> {
     /// Measures the skew from the time of Belay's latest write to the Node. Only a patch that renews the claim is sure
     /// to change that time.
     fn measure_skew(&mut self, node: &Node, response: &Response) {
-        if !self.claimant.owns(node) {
+        if !self.observed.claimant.owns(node) {
             return;
         }
         let Some(written_at) = node.written_at() else {
@@ -112,7 +137,7 @@ impl Context<'_> {
 
         let earliest = response.sent_at - CLOCK_PRECISION;
         let latest = self.now + CLOCK_PRECISION;
-        self.skew = if (earliest..=latest).contains(&written_at) {
+        self.observed.skew = if (earliest..=latest).contains(&written_at) {
             SignedDuration::ZERO
         } else {
             written_at.duration_since(self.now)

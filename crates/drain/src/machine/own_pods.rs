@@ -1,0 +1,74 @@
+//! What the nodes and the pre-pulls tell each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_forecast::{PlannedPrePull, WorkloadId};
+use jiff::Timestamp;
+
+/// A node's request for a pre-pull.
+pub(super) struct PrePullOrder {
+    pub(super) planned: PlannedPrePull,
+    pub(super) node: String,
+    /// When the node's drain started.
+    pub(super) started_at: Timestamp,
+    /// The workloads that the node hands over.
+    pub(super) handovers: BTreeSet<WorkloadId>,
+}
+
+/// Why the evictions of a workload wait for its pre-pull.
+pub(super) struct ImageWait {
+    pub(super) message: String,
+    /// The pull has had an error, so even a pod that is down remains.
+    pub(super) is_required: bool,
+}
+
+#[derive(Default)]
+pub(super) struct OwnPods {
+    /// The pre-pulls that nodes have requested in this step.
+    orders: Vec<PrePullOrder>,
+    /// The workloads whose evictions wait for a pre-pull.
+    waits: BTreeMap<WorkloadId, ImageWait>,
+    /// How many pre-pull pods and test pods the run has named.
+    named: usize,
+    /// Those that have become obsolete in this step, by `NAMESPACE/NAME`.
+    obsolete: Vec<String>,
+    /// A finished node has got no test pod.
+    has_omitted_test: bool,
+}
+
+impl OwnPods {
+    pub(super) fn order(&mut self, order: PrePullOrder) {
+        self.orders.push(order);
+    }
+
+    pub(super) fn image_wait(&self, workload: &WorkloadId) -> Option<&ImageWait> {
+        self.waits.get(workload)
+    }
+
+    pub(super) fn take_orders(&mut self) -> Vec<PrePullOrder> {
+        std::mem::take(&mut self.orders)
+    }
+
+    pub(super) fn set_image_waits(&mut self, waits: BTreeMap<WorkloadId, ImageWait>) {
+        self.waits = waits;
+    }
+
+    /// Returns a number that no other pod of the run has in its name.
+    pub(super) fn next_number(&mut self) -> usize {
+        self.named += 1;
+        self.named
+    }
+
+    pub(super) fn discard(&mut self, name: String) {
+        self.obsolete.push(name);
+    }
+
+    pub(super) fn take_obsolete(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.obsolete)
+    }
+
+    /// Returns whether this is the first omitted test.
+    pub(super) fn note_omitted_test(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_omitted_test, true)
+    }
+}

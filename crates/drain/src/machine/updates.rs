@@ -1,0 +1,65 @@
+//! What a run knows about the nodes that it has maintained.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use crate::proposal::Proposal;
+use crate::residents::Residents;
+
+#[derive(Default)]
+pub(super) struct Updates {
+    /// The nodes that are back from their maintenance, in this attempt or an earlier one.
+    maintained: BTreeMap<String, Residents>,
+    /// Since when one of those is not healthy.
+    unhealthy_since: Option<Timestamp>,
+    /// Those that this attempt has cordoned, because they did not become healthy.
+    broken: BTreeSet<String>,
+}
+
+impl Updates {
+    /// Takes over the finished nodes of an earlier attempt.
+    pub(super) fn new(proposal: &Proposal) -> Self {
+        let mut updates = Self::default();
+        for name in &proposal.finished {
+            updates.watch(name, Residents::default());
+        }
+        let records = proposal
+            .earlier
+            .iter()
+            .flat_map(|run| &run.finished_records);
+        for (name, record) in records {
+            updates.watch(name, record.residents.clone().unwrap_or_default());
+        }
+        updates
+    }
+
+    /// Starts to check a node that is back from its maintenance.
+    pub(super) fn watch(&mut self, node: &str, residents: Residents) {
+        self.maintained.insert(node.to_owned(), residents);
+    }
+
+    pub(super) fn maintained(&self) -> &BTreeMap<String, Residents> {
+        &self.maintained
+    }
+
+    pub(super) fn unhealthy_since(&self) -> Option<Timestamp> {
+        self.unhealthy_since
+    }
+
+    pub(super) fn note_health(&mut self, is_healthy: bool, now: Timestamp) {
+        self.unhealthy_since = (!is_healthy).then(|| self.unhealthy_since.unwrap_or(now));
+    }
+
+    pub(super) fn note_broken(&mut self, node: &str) {
+        self.broken.insert(node.to_owned());
+    }
+
+    pub(super) fn broken(&self) -> impl Iterator<Item = &String> {
+        self.broken.iter()
+    }
+
+    pub(super) fn is_broken(&self, node: &str) -> bool {
+        self.broken.contains(node)
+    }
+}
