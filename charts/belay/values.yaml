@@ -121,7 +121,7 @@ evictionHold:
     enabled: false
     # Limit `enabled` to these namespaces. If empty, it applies to all namespaces that are not excluded.
     namespaces: []
-    # Label selectors of Deployments that the default policy skips, as `[{matchLabels: {app: bot}}]`.
+    # Label selectors of the Deployments, or their pod templates, that the default policy skips, as `[{matchLabels: {app: bot}}]`.
     exclude: []
     # Handover method: `Auto`, `Detach`, `Restart` or `Scale`. This and the following values are those of a
     # HandoverPolicy's `spec`, and also apply to workloads that opt in with an annotation. See docs/reference/crds.md.

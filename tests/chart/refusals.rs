@@ -507,6 +507,13 @@ fn schema_rejects_invalid_values() {
             &["/evictionHold/defaultPolicy", "'enable'"],
         ),
         (
+            json!({ "evictionHold": { "defaultPolicy": { "exclude": [{ "matchLabels": { "app": "chat*" } }] } } }),
+            &[
+                "/evictionHold/defaultPolicy/exclude",
+                "'chat*' does not match",
+            ],
+        ),
+        (
             json!({ "evictionHold": { "historyTTL": "1d" } }),
             &["/evictionHold/historyTTL", "'1d' does not match"],
         ),

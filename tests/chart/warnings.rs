@@ -94,6 +94,7 @@ fn keys_without_effect_get_one_warning_and_are_not_denied() {
                 "Auto",
                 Some("pod template annotation belay.dev/handover;"),
             ),
+            ("Deployment", TEMPLATE, HANDOVER, "Off", None),
             (
                 "Deployment",
                 OWN,
@@ -135,8 +136,10 @@ fn keys_without_effect_get_one_warning_and_are_not_denied() {
         )
         .await?;
         for (value, expected) in [("True", Some("in lowercase")), ("true", None)] {
-            let label = format!("label namespace {name} --dry-run=server belay.dev/ignore={value}");
-            check(ns, &label, &Value::Null, expected).await?;
+            for key in ["belay.dev/ignore", "belay.dev/protect"] {
+                let label = format!("label namespace {name} --dry-run=server {key}={value}");
+                check(ns, &label, &Value::Null, expected).await?;
+            }
         }
         check(
             ns,

@@ -50,6 +50,9 @@ const MAX_UNREACHABLE_BACKOFF: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum sleep, so that a forward jump of the wall clock is noticed in time.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
+/// Limits the calls of [`Reconciler::observe`], which can visit all keys.
+const OBSERVATION_INTERVAL: Duration = Duration::from_millis(200);
+
 /// A controller that the queue drives.
 pub trait Reconciler {
     /// The identifier of an object to reconcile.
@@ -63,11 +66,40 @@ pub trait Reconciler {
     fn enqueue_all(&self);
     /// Reconciles one key and returns the time to requeue it.
     fn reconcile(&self, key: &Self::Key) -> impl Future<Output = Option<Timestamp>> + Send;
-    /// Receives the leadership state each time the queue wakes up, including after each reconcile.
+    /// Receives the leadership state when it changes, and soon after each reconcile.
     fn observe(&self, leading: bool);
     /// Returns whether the key has priority over other due keys, such as when an eviction is waiting for it.
     fn is_urgent(&self, _key: &Self::Key) -> bool {
         false
+    }
+}
+
+/// Decides when the queue calls [`Reconciler::observe`].
+#[derive(Default)]
+struct Observations {
+    /// The leadership state of the latest call, and its time.
+    latest: Option<(bool, Instant)>,
+    is_postponed: bool,
+}
+
+impl Observations {
+    /// Returns whether to call now. Otherwise, the queue must wake up again after [`Self::sleep`].
+    fn is_due(&mut self, leading: bool, now: Instant) -> bool {
+        self.is_postponed = self.latest.is_some_and(|(was_leading, at)| {
+            was_leading == leading && now.duration_since(at) < OBSERVATION_INTERVAL
+        });
+        if !self.is_postponed {
+            self.latest = Some((leading, now));
+        }
+        !self.is_postponed
+    }
+
+    fn sleep(&self) -> Duration {
+        if self.is_postponed {
+            OBSERVATION_INTERVAL
+        } else {
+            MAX_SLEEP
+        }
     }
 }
 
@@ -91,9 +123,10 @@ pub async fn run<W: Reconciler>(
     let mut due = DueQueue::default();
     // Set at the start and while this replica is a follower, because changes may have been missed.
     let mut needs_resync = true;
+    let mut observations = Observations::default();
 
     loop {
-        let sleep = timers.sleep(Clock::wall());
+        let sleep = timers.sleep(Clock::wall()).min(observations.sleep());
         tokio::select! {
             () = reconciler.changed() => {}
             () = tokio::time::sleep(sleep) => {}
@@ -108,7 +141,9 @@ pub async fn run<W: Reconciler>(
         }
 
         let leading = leadership.is_leader();
-        reconciler.observe(leading);
+        if observations.is_due(leading, Instant::now()) {
+            reconciler.observe(leading);
+        }
         if !leading {
             // Discard the changes. The next leader reconciles every key anyway.
             reconciler.take();

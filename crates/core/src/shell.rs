@@ -1,4 +1,4 @@
-//! The words that a user is told to paste.
+//! Arguments in the commands that Belay suggests.
 
 /// Returns whether every shell reads the text as one word, without quotes.
 pub fn is_plain(text: &str) -> bool {

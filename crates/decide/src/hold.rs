@@ -240,7 +240,7 @@ fn decide_for_pod(
         return Decision::allow(reason);
     };
     if rules.ignores_evictor(request.evictor)
-        || policy::evictor_matches(&protection.settings.ignore_evictors, request.evictor)
+        || protection.settings.ignores_evictor(request.evictor)
     {
         return Decision::allow(Allowed::IgnoredEvictor);
     }

@@ -15,7 +15,7 @@ pub use self::budget::{Budget, BudgetEffect, BudgetLimit};
 pub use self::settings::{
     AutoReason, Consent, DEFAULT_MAX_DETACHED_PODS, DEFAULT_PRE_STOP_SECONDS,
     DEFAULT_READINESS_DEADLINE_SECONDS, DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings,
-    Trigger,
+    Trigger, evictor_matches,
 };
 pub use self::support::{check_extra_pod, check_second_copy, check_unassisted_detach, supported};
 pub use self::unsupported::Unsupported;
@@ -150,7 +150,7 @@ pub fn is_opted_out(annotation: Option<&str>) -> bool {
 }
 
 /// Returns whether the value of the handover annotation is `Auto` or a method.
-pub(crate) fn is_opted_in(annotation: Option<&str>) -> bool {
+pub fn is_opted_in(annotation: Option<&str>) -> bool {
     matches!(
         annotation.and_then(OptIn::parse),
         Some(OptIn::Auto | OptIn::Fixed(_))
@@ -209,16 +209,6 @@ pub fn stateful_set_annotation_error(name: &str, annotation: &str) -> Option<Str
         "StatefulSet {name} has {HANDOVER_ANNOTATION}, but handovers do not support StatefulSets: a replacement \
          pod cannot start until the old pod is deleted; use a PodDisruptionBudget if it has several replicas"
     ))
-}
-
-/// Returns whether a user name matches any of the patterns. A trailing `*` matches a prefix.
-pub fn evictor_matches(patterns: &[String], user: &str) -> bool {
-    patterns
-        .iter()
-        .any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => user.starts_with(prefix),
-            None => pattern == user,
-        })
 }
 
 #[cfg(test)]

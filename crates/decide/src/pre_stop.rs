@@ -31,7 +31,8 @@ pub fn seconds(workload: &Workload<'_>, settings: &Settings, now: Timestamp) -> 
     let blocks_successor = deployment.strategy == Strategy::Recreate
         || deployment.template.is_pinned_to_node
         || workload.exclusive_claim.is_some()
-        || startup::has_standby(workload, now);
+        || startup::has_standby(workload, now)
+        || startup::has_awaited_predecessor(workload);
     // After an eviction, the old pod runs alongside its successor for as long as it sleeps.
     let must_not_overlap = policy::check_second_copy(deployment).is_err()
         || (settings.consent != Consent::Owner && policy::check_extra_pod(deployment).is_err());

@@ -219,7 +219,7 @@ pub struct DeploymentView {
     pub query: String,
     /// The labels of the pod template, which a PodDisruptionBudget matches. A map would need ten times the memory.
     pub pod_labels: Box<[(Box<str>, Box<str>)]>,
-    /// The unparsed value of the `belay.dev/handover` annotation, or `Off` if the pod template has that value.
+    /// The unparsed value of the `belay.dev/handover` annotation, or that of the pod template if it can be an opt-out.
     pub handover: Option<String>,
     /// Describes an opt-in that is in the wrong place or has a misspelled key, such as `the label belay.dev/handover`.
     pub misplaced_opt_in: Option<String>,
@@ -383,6 +383,14 @@ impl Strategy {
 }
 
 impl DeploymentView {
+    /// Returns [`Self::pod_labels`] in the form that a selector matches.
+    pub fn pod_label_map(&self) -> BTreeMap<String, String> {
+        let labels = self.pod_labels.iter();
+        labels
+            .map(|(key, value)| (key.to_string(), value.to_string()))
+            .collect()
+    }
+
     /// Returns whether the Deployment controller has observed the latest spec, so `status` and `revision` are current.
     pub fn is_observed(&self) -> bool {
         self.status.observed_generation >= self.generation

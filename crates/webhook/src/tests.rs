@@ -114,19 +114,23 @@ impl Webhook {
 
     /// Protects the Deployment with a policy that has this spec.
     fn protect(&self, spec: &Value) {
+        IndexSink(self.handlers.index.clone()).apply(Self::policy(spec));
+    }
+
+    fn policy(spec: &Value) -> Policy {
         let policy: belay_api::HandoverPolicy = serde_json::from_value(json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
             "metadata": {"namespace": "default", "name": "web", "uid": "h"}, "spec": spec,
         }))
         .unwrap();
-        IndexSink(self.handlers.index.clone()).apply(Policy {
+        Policy {
             view: project::policy(&policy),
             target: PolicyTarget::parse(Some("web"), None),
             generation: 1,
             resource_version: "1".into(),
             uid: "h".into(),
             status: None,
-        });
+        }
     }
 
     /// Adds a hold for the pod of the recorded eviction to the cache.

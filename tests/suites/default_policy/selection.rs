@@ -56,15 +56,17 @@ fn pod_on_a_node_without_a_removal_signal_is_evicted() {
 fn namespace_label_opts_in_and_a_selector_excludes() {
     let cluster = Cluster::shared("default-policy-label");
     test_on(&cluster, "label", async |ns: &Namespace| {
-        let exclude = json!([{"matchLabels": {"singleton": "true"}}]);
+        let exclude =
+            json!([{"matchLabels": {"singleton": "true"}}, {"matchLabels": {"app": "chat"}}]);
         let values = json!({"evictionHold": {"defaultPolicy": {"exclude": exclude}}});
         ns.cluster().belay_with(values).await?;
 
         ns.nodes(2).await?;
         let web = ns.web("web").create().await?;
         let bot = ns.web("bot").label("singleton", "true").create().await?;
+        let chat = ns.web("chat").create().await?;
         let mut pods = Vec::new();
-        for workload in [&web, &bot] {
+        for workload in [&web, &bot, &chat] {
             workload.available(SOON).await?;
             pods.push(workload.only_pod().await?.name);
         }
@@ -79,7 +81,9 @@ fn namespace_label_opts_in_and_a_selector_excludes() {
 
         let rows = reasons(ns).await?;
         ensure!(
-            rows.len() == 2 && rows[0].contains("false,\"Excluded") && rows[1].contains("true,"),
+            rows.len() == 3
+                && rows[..2].iter().all(|row| row.contains("false,\"Excluded"))
+                && rows[2].contains("true,"),
             "{rows:#?}"
         );
         Ok(())

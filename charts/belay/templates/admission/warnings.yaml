@@ -44,7 +44,7 @@ spec:
     - name: known
       expression: >-
         variables.isNamespace
-        ? {"label": ["belay.dev/ignore"], "annotation": [], "pod template label": [], "pod template annotation": []}
+        ? {"label": ["belay.dev/ignore", "belay.dev/protect"], "annotation": [], "pod template label": [], "pod template annotation": []}
         : {"label": ["belay.dev/surge", "belay.dev/min-ready-seconds"],
         "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost", "belay.dev/accept-findings"],
         "pod template label": [], "pod template annotation": ["belay.dev/restart", "belay.dev/accept-findings"]}
@@ -65,10 +65,15 @@ spec:
         && variables.versions[0][{{ quote $place }}][?key] != variables.versions[1][{{ quote $place }}][?key])
         {{- end }}
         }
+    # A pod template can only opt out.
+    - name: optsOut
+      expression: >-
+        string(variables.versions[0]["pod template annotation"][?"belay.dev/handover"].orValue("")).lowerAscii() == "off"
     - name: unknown
       expression: >-
         ["label", "annotation", "pod template label", "pod template annotation"].map(place,
-        variables.changed[place].filter(key, !(key in variables.known[place])).map(key, place + " " + string(key)).join(", "))
+        variables.changed[place].filter(key, !(key in variables.known[place])
+        && !(place == "pod template annotation" && key == "belay.dev/handover" && variables.optsOut)).map(key, place + " " + string(key)).join(", "))
         .filter(text, text != "")
     # The new value of belay.dev/handover in lowercase, or "off" if it is unchanged.
     - name: handover
@@ -79,7 +84,7 @@ spec:
     - expression: variables.unknown.size() == 0
       messageExpression: >-
         "belay: ignoring " + variables.unknown.join(", ") + "; check the spelling and location. Belay reads " +
-        (variables.isNamespace ? "only the label belay.dev/ignore on a namespace"
+        (variables.isNamespace ? "only the labels belay.dev/ignore and belay.dev/protect on a namespace"
         : "belay.dev/handover and belay.dev/deletion-cost in the workload's own metadata.annotations")
     - expression: >-
         !("belay.dev/handovers" in variables.changed["annotation"])
@@ -92,10 +97,12 @@ spec:
     - expression: variables.handover == "off" || !variables.isExcluded
       messageExpression: >-
         "belay: the annotation belay.dev/handover has no effect, because Belay excludes namespace " + request.namespace
+    {{- range list "belay.dev/ignore" "belay.dev/protect" }}
     - expression: >-
-        !variables.isNamespace || !("belay.dev/ignore" in variables.changed["label"])
-        || variables.versions[0]["label"]["belay.dev/ignore"] in ["true", "false"]
-      message: "belay: the label belay.dev/ignore has no effect unless its value is true, in lowercase"
+        !variables.isNamespace || !({{ quote . }} in variables.changed["label"])
+        || variables.versions[0]["label"][{{ quote . }}] in ["true", "false"]
+      message: "belay: the label {{ . }} has no effect unless its value is true, in lowercase"
+    {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -41,11 +41,16 @@ impl DefaultPolicy {
             && !self.excludes(workload)
     }
 
-    /// Returns whether one of the `exclude` selectors matches the workload.
+    /// Returns whether one of the `exclude` selectors matches the labels of the workload and its pod template. Many charts label only pods.
     pub fn excludes(&self, workload: &DeploymentView) -> bool {
+        if self.exclude.is_empty() {
+            return false;
+        }
+        let mut labels = workload.pod_label_map();
+        labels.extend(workload.labels.clone());
         self.exclude
             .iter()
-            .any(|selector| selector.matches(&workload.labels))
+            .any(|selector| selector.matches(&labels))
     }
 }
 

@@ -4,7 +4,7 @@
 mod tests;
 
 use belay_core::labels::HOSTNAME;
-use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in, is_opted_out};
+use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in, is_opted_in, is_opted_out};
 use belay_decide::view::{Spread, TemplateView};
 use belay_objects::{HandoverSpec, PodTerm, Probe, SpreadConstraint, TemplateContainer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -93,7 +93,7 @@ fn selects_own_pods(term: &PodTerm, metadata: &TemplateMeta) -> bool {
 }
 
 /// Returns the workload's handover annotation. `Off` on the pod template takes precedence, because some charts and
-/// operators can annotate only pods.
+/// operators can annotate only pods. An invalid value there can be a mistyped `Off`, so it applies if the workload has none.
 pub(super) fn handover<'a>(
     workload: &'a ObjectMeta,
     template: &'a TemplateMeta,
@@ -105,7 +105,8 @@ pub(super) fn handover<'a>(
     if is_opted_out(on_template) {
         return on_template;
     }
-    super::annotation(workload, HANDOVER_ANNOTATION)
+    let invalid = on_template.filter(|value| !is_opted_in(Some(value)));
+    super::annotation(workload, HANDOVER_ANNOTATION).or(invalid)
 }
 
 /// Describes an opt-in that is in the wrong place or has a misspelled key.

@@ -584,3 +584,18 @@ fn write_is_pending_until_cache_has_new_version() {
     assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])));
     assert!(pending.0.lock().is_empty(), "no entries are leaked");
 }
+
+#[test]
+fn burst_of_reconciles_is_observed_once_and_then_again() {
+    let start = Instant::now();
+    let mut observations = Observations::default();
+    assert!(observations.is_due(true, start));
+    assert_eq!(observations.sleep(), MAX_SLEEP);
+
+    assert!(!observations.is_due(true, start + OBSERVATION_INTERVAL / 2));
+    assert_eq!(observations.sleep(), OBSERVATION_INTERVAL);
+    assert!(observations.is_due(true, start + OBSERVATION_INTERVAL));
+
+    // A change of the leadership is never postponed.
+    assert!(observations.is_due(false, start + OBSERVATION_INTERVAL));
+}

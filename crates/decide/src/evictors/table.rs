@@ -356,6 +356,14 @@ pub(super) const KNOWN: &[Evictor] = &[
         ..DEFAULT
     },
     Evictor {
+        name: "fleetlock",
+        users: &[User::ServiceAccount("fleetlock")],
+        limit: RetryLimit::Once,
+        when_denied: "skips the node's remaining pods, and lets the node reboot",
+        source: "poseidon/fleetlock internal/drainer/drain.go, internal/server.go; user: examples/k8s/service-account.yaml",
+        ..DEFAULT
+    },
+    Evictor {
         name: "Vertical Pod Autoscaler updater",
         users: &[
             User::ServiceAccount("vpa-updater"),

@@ -68,10 +68,7 @@ pub fn reason_to_allow(budget: BudgetEffect, has_other_pod: bool) -> Option<Allo
 ///
 /// Many eviction clients give up after a few minutes. Karpenter does not, and its new nodes can have a bad image.
 pub(super) fn must_progress(workload: &Workload<'_>, settings: &Settings, pod: &PodView) -> bool {
-    let removal = pod
-        .node
-        .as_deref()
-        .and_then(|node| workload.node_removals.get(node));
+    let removal = workload.removal_of(pod);
     let is_by_karpenter = removal.is_some_and(|removal| removal.tainted_by == Some(&KARPENTER));
     settings.is_default_policy() && !is_by_karpenter
 }

@@ -8,6 +8,7 @@ use super::awaited::Awaited;
 use super::plan::Outlook;
 use super::situation::Workload;
 use super::{default_policy, min_ready, startup};
+use crate::node_removal::NodeRemoval;
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Settings};
 use crate::view::{Gate, PodPhase, PodView, STALL_WAIT, Starting};
 
@@ -77,9 +78,8 @@ impl Handover<'_> {
 
     /// Returns whether the hold must progress, and delays the return of a node that a stranded pod may need.
     fn yields(&self, outlook: Outlook) -> bool {
-        let node = self.victim.node.as_deref();
-        let removal = node.and_then(|node| self.workload.node_removals.get(node));
-        let can_return = removal.is_some_and(|removal| removal.can_return());
+        let removal = self.workload.removal_of(self.victim);
+        let can_return = removal.is_some_and(NodeRemoval::can_return);
         self.must_progress() && can_return && outlook.stranded_since.is_some()
     }
 

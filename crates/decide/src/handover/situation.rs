@@ -221,11 +221,12 @@ impl<'a> Workload<'a> {
 
     /// Returns whether the pod's node has a hard removal signal. Unlike `leaving_nodes`, this ignores holds.
     pub(super) fn has_removal_signal(&self, pod: &PodView) -> bool {
-        let removal = pod
-            .node
-            .as_deref()
-            .and_then(|node| self.node_removals.get(node));
-        removal.is_some_and(|removal| !removal.soft)
+        self.removal_of(pod).is_some_and(|removal| !removal.soft)
+    }
+
+    /// Returns the removal signal of the pod's node, which can be soft.
+    pub(super) fn removal_of(&self, pod: &PodView) -> Option<&NodeRemoval> {
+        self.node_removals.get(pod.node.as_deref()?).copied()
     }
 
     /// Returns whether `node` is set, and is not being removed.

@@ -76,6 +76,16 @@ fn time_to_ready_after(pod: &PodView, time: Timestamp) -> Option<SignedDuration>
     (pod.created_at <= time && time <= ready_since).then(|| ready_since.duration_since(time))
 }
 
+/// Returns whether a pod has become ready only after a handover had failed, as one does that waits for a lock.
+pub(crate) fn has_awaited_predecessor(workload: &Workload<'_>) -> bool {
+    let Some(failed_at) = workload.last_failure_at else {
+        return false;
+    };
+    workload
+        .active_pods()
+        .any(|pod| time_to_ready_after(pod, failed_at).is_some())
+}
+
 /// Returns whether a failed hold corrects the startup of a running pod, so that it must remain in the cache.
 pub(super) fn depends_on(workload: &Workload<'_>, hold: &HoldView) -> bool {
     let Some(failed_at) = hold.status.failed_at() else {

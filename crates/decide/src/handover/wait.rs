@@ -114,8 +114,7 @@ fn is_last_pod(
 impl Handover<'_> {
     fn evidence(&self, outlook: Outlook, now: Timestamp) -> Evidence {
         let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
-        let node = self.victim.node.as_deref();
-        let removal = node.and_then(|node| self.workload.node_removals.get(node));
+        let removal = self.workload.removal_of(self.victim);
 
         Evidence {
             policy_waits: self.settings.on_blocked == OnBlocked::Wait,

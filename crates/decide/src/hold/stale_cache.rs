@@ -111,9 +111,8 @@ pub fn assume_ready(
     now: Timestamp,
 ) -> Option<PodView> {
     let pod = facts.victim.filter(|pod| pod.is_active())?;
-    let is_protected = supported_protection(facts, now).is_some_and(|protection| {
-        !policy::evictor_matches(&protection.settings.ignore_evictors, request.evictor)
-    });
+    let is_protected = supported_protection(facts, now)
+        .is_some_and(|protection| !protection.settings.ignores_evictor(request.evictor));
     if !is_protected && !is_policy_unseen {
         return None;
     }

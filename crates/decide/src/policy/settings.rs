@@ -11,6 +11,7 @@
 //! - `Reverted`: Another client reverted the write of the method that `Auto` chose first.
 
 use super::unsupported::Unsupported;
+use crate::evictors::{self, RetryLimit};
 use crate::view::hold::Mode;
 
 /// The default maximum duration of a hold. Equals a Deployment's default `progressDeadlineSeconds`, after which
@@ -107,6 +108,14 @@ impl Settings {
         self.consent == Consent::Default
     }
 
+    /// Returns whether the policy allows the evictions of this user. The default policy holds none for a client that does
+    /// not retry, because one denial can end its drain.
+    pub fn ignores_evictor(&self, user: &str) -> bool {
+        let tries_once =
+            evictors::recognize(user).is_some_and(|evictor| evictor.limit == RetryLimit::Once);
+        evictor_matches(&self.ignore_evictors, user) || (self.is_default_policy() && tries_once)
+    }
+
     /// Returns whether a second method follows a rejected or reverted write. The default policy does not write to a
     /// Deployment instead of its pod.
     pub fn may_fall_back(&self) -> bool {
@@ -199,4 +208,14 @@ pub enum OnBlocked {
     Release,
     /// Hold the pod until its deadline.
     Wait,
+}
+
+/// Returns whether a user name matches any of the patterns. A trailing `*` matches a prefix.
+pub fn evictor_matches(patterns: &[String], user: &str) -> bool {
+    patterns
+        .iter()
+        .any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => user.starts_with(prefix),
+            None => pattern == user,
+        })
 }

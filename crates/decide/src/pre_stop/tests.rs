@@ -138,3 +138,16 @@ fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
         );
     }
 }
+
+#[test]
+fn pod_that_has_waited_for_its_predecessor_prevents_the_sleep() {
+    let mut scene = Scene::quiet();
+    scene.victim().created_at = after(0);
+    scene.victim().ready_since = Some(after(70));
+    let settings = scene.settings().clone();
+
+    let mut workload = scene.workload();
+    assert_eq!(seconds(&workload, &settings, after(100)), Some(5));
+    workload.last_failure_at = Some(after(60));
+    assert_eq!(seconds(&workload, &settings, after(100)), None);
+}

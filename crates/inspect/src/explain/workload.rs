@@ -4,11 +4,14 @@ use belay_cluster::cache::index::{Policy, SelectedWorkload, WorkloadKey};
 use belay_cluster::project;
 use belay_cluster::watch::subset::PodSubset;
 use belay_decide::handover::Workload;
-use belay_decide::policy::{PolicyView, Protection, Source, annotation_error};
+use belay_decide::policy::{
+    HANDOVER_ANNOTATION, PolicyView, Protection, Source, annotation_error, is_opted_out,
+};
 use belay_decide::policy_status::{Condition, conditions, evidence};
+use belay_decide::pre_stop;
 use belay_decide::removers::{PodFacts, budget_denial};
 use belay_decide::view::hold::HoldView;
-use belay_decide::view::{AutoscalerView, Strategy};
+use belay_decide::view::{AutoscalerView, DeploymentView, Strategy};
 use belay_report::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
 use schemars::JsonSchema;
@@ -35,6 +38,9 @@ pub struct Report {
     /// The error in the workload's handover annotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     mistake: Option<String>,
+    /// The first lines of the text output.
+    #[serde(skip)]
+    summary: Vec<String>,
     /// The conditions that a HandoverPolicy would report for this workload alone.
     /// They are computed now, so they differ from the stored status if the controller is not running.
     conditions: Vec<ConditionReport>,
@@ -106,7 +112,8 @@ pub(super) fn explain(
         observed
             .index
             .with_deployment(&key, default, |selected, workload, holds| {
-                let report = report_without_pods(observed, selected, &policies, &holds, now);
+                let mut report = report_without_pods(observed, selected, &policies, &holds, now);
+                report.summary = summarize(observed, selected, workload, &report.conditions, now);
                 (report, pod_placements(workload))
             })?;
 
@@ -208,6 +215,7 @@ fn report_without_pods(
     Report {
         kind: deployment.kind.as_str(),
         mistake: annotation_error(deployment),
+        summary: Vec::new(),
         namespace: deployment.namespace.clone(),
         name: deployment.name.clone(),
         replicas: deployment.replicas,
@@ -234,6 +242,53 @@ fn report_without_pods(
     }
 }
 
+/// Returns whether the workload is protected, and what that means for its pods.
+fn summarize(
+    observed: &ObservedWorkloads,
+    selected: &SelectedWorkload<'_>,
+    workload: &Workload<'_>,
+    conditions: &[ConditionReport],
+    now: Timestamp,
+) -> Vec<String> {
+    let Some(Protection {
+        source, settings, ..
+    }) = &selected.protection
+    else {
+        let (_, why) = without_policy(observed, selected.deployment);
+        return vec![format!("Not protected: {why}")];
+    };
+    let is_protected = conditions.last().is_some_and(|last| last.status == "True");
+    if !is_protected && settings.is_default_policy() {
+        return vec!["Not protected by evictionHold.defaultPolicy:".to_owned()];
+    }
+
+    let state = if is_protected {
+        "Protected"
+    } else {
+        "Not protected, although opted in"
+    };
+    let auto = if settings.is_auto { " (Auto)" } else { "" };
+    let mut lines = vec![format!(
+        "{state} by {}: handover {}{auto}, readiness deadline {}s",
+        describe_source(source),
+        settings.mode.as_str(),
+        settings.readiness_deadline_seconds
+    )];
+
+    if settings.is_default_policy() {
+        lines
+            .push("A drain waits only for the last available pod, or to open a budget.".to_owned());
+    }
+    if selected.template().lacks_pre_stop_hook
+        && let Some(seconds) = pre_stop::seconds(workload, settings, now)
+    {
+        lines.push(format!(
+            "New pods get a preStop sleep of {seconds}s, if a Service selects them."
+        ));
+    }
+    lines
+}
+
 impl From<&Protection> for ProtectionReport {
     fn from(protection: &Protection) -> Self {
         Self {
@@ -257,6 +312,30 @@ impl From<Condition> for ConditionReport {
             reason: condition.reason,
             message: condition.message,
         }
+    }
+}
+
+/// Returns why no policy applies to a workload, as a reason and a message.
+pub(super) fn without_policy(
+    observed: &ObservedWorkloads,
+    deployment: &DeploymentView,
+) -> (&'static str, String) {
+    if is_opted_out(deployment.handover.as_deref()) {
+        let message = format!(
+            "the workload or its pod template has the annotation {HANDOVER_ANNOTATION}: Off"
+        );
+        ("OptedOut", message)
+    } else if let Some(error) = annotation_error(deployment) {
+        ("InvalidOptIn", error)
+    } else if observed.settings.default_policy.excludes(deployment) {
+        let message = "evictionHold.defaultPolicy.exclude selects the workload";
+        ("Excluded", message.to_owned())
+    } else {
+        let message = format!(
+            "set evictionHold.defaultPolicy.enabled, or annotate the workload with {HANDOVER_ANNOTATION}=Auto; the \
+             default policy covers only Deployments"
+        );
+        ("NotOptedIn", message)
     }
 }
 
@@ -396,7 +475,9 @@ impl HumanReadable for Report {
 impl Report {
     /// Writes whether the workload is protected, the conditions, and the warnings that no condition includes.
     fn write_protection(&self, page: &mut Page) {
-        page.line(0, &self.protection_summary());
+        for line in &self.summary {
+            page.line(0, line);
+        }
         for condition in &self.conditions {
             let summary = format!(
                 "{}: {} ({})",
@@ -413,25 +494,6 @@ impl Report {
         };
         let not_yet_shown = self.warnings.iter().filter(|warning| !is_shown(warning));
         write_warnings(page, not_yet_shown);
-    }
-
-    fn protection_summary(&self) -> String {
-        let Some(protection) = &self.protection else {
-            let why = self.mistake.as_deref().unwrap_or(
-                "no HandoverPolicy or annotation enables handovers, or belay.dev/handover opts out",
-            );
-            return format!("Not protected: {why}");
-        };
-
-        let state = match self.conditions.last().map(|protected| protected.status) {
-            Some("True") => "Protected",
-            _ => "Not protected, although opted in",
-        };
-        let auto = if protection.auto { " (Auto)" } else { "" };
-        format!(
-            "{state} by {}: handover {}{auto}, readiness deadline {}s",
-            protection.by, protection.handover, protection.readiness_deadline_seconds
-        )
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use belay_cluster::cache::index::{Policy, SelectedWorkload};
-use belay_decide::policy::{HANDOVER_ANNOTATION, Source, annotation_error, is_opted_out};
+use belay_decide::policy::Source;
 use belay_decide::view::hold::{HoldView, Outcome};
 use belay_decide::view::{DeploymentView, ObjectRef, Strategy};
 use belay_report::page::{HumanReadable, Page, Row, Tone};
@@ -14,12 +14,14 @@ use serde::Serialize;
 use super::observed::{ObservedWorkloads, Selection};
 use super::pod::write_warnings;
 use super::unread::write_unread;
-use super::workload::{describe_source, policies_in, workload_conditions};
+use super::workload::{describe_source, policies_in, without_policy, workload_conditions};
 
 /// The protection of the workloads in one namespace or in all.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
+    #[serde(skip)]
+    is_preview: bool,
     /// The Deployments, Rollouts and StatefulSets, sorted by namespace and name.
     workloads: Vec<WorkloadReport>,
     /// Outages of Belay, and labels that have no effect.
@@ -115,6 +117,7 @@ pub(super) fn explain(
         .outages()
         .map(|outage| outage.message.clone());
     Report {
+        is_preview,
         workloads,
         warnings: outages.chain(observed.warnings.iter().cloned()).collect(),
         unread: observed.unread.clone(),
@@ -172,7 +175,8 @@ fn verdict(
 
     let conditions = workload_conditions(observed, selected, policies, now);
     let (Some(protection), Some([_, _, protected])) = (&selected.protection, conditions) else {
-        return without_policy(observed, deployment);
+        let (reason, message) = without_policy(observed, deployment);
+        return Verdict::unprotected(reason, message);
     };
     if protected.status != Some(true) {
         let prefix = format!("{}: ", deployment.name);
@@ -199,29 +203,6 @@ fn verdict(
             describe_source(&protection.source),
             protection.settings.mode.as_str()
         ),
-    }
-}
-
-/// Explains why no policy applies to a workload.
-fn without_policy(observed: &ObservedWorkloads, deployment: &DeploymentView) -> Verdict {
-    if is_opted_out(deployment.handover.as_deref()) {
-        let message = format!(
-            "the workload or its pod template has the annotation {HANDOVER_ANNOTATION}: Off"
-        );
-        Verdict::unprotected("OptedOut", message)
-    } else if let Some(error) = annotation_error(deployment) {
-        Verdict::unprotected("InvalidOptIn", error)
-    } else if observed.settings.default_policy.excludes(deployment) {
-        Verdict::unprotected(
-            "Excluded",
-            "evictionHold.defaultPolicy.exclude selects the workload",
-        )
-    } else {
-        let message = format!(
-            "set evictionHold.defaultPolicy.enabled, or annotate the workload with {HANDOVER_ANNOTATION}=Auto; the \
-             default policy covers only Deployments"
-        );
-        Verdict::unprotected("NotOptedIn", message)
     }
 }
 
@@ -264,7 +245,7 @@ impl WorkloadReport {
             ("No", Tone::Bad)
         };
         let last_hold = match &self.last_hold {
-            Some(hold) => format!("{} at {}", hold.result, hold.requested_at),
+            Some(hold) => format!("{}, requested at {}", hold.result, hold.requested_at),
             None => "-".to_owned(),
         };
 
@@ -285,7 +266,12 @@ impl HumanReadable for Report {
             .filter(|one| one.verdict.protected)
             .count();
         let summary = format!(" {protected} of {} workloads", self.workloads.len());
-        page.heading("Protected:", &summary);
+        let title = if self.is_preview {
+            "Would be protected with this configuration:"
+        } else {
+            "Protected:"
+        };
+        page.heading(title, &summary);
         write_warnings(page, self.warnings.iter());
 
         if !self.workloads.is_empty() {

@@ -30,11 +30,7 @@ impl Budgets {
             return BudgetEffect::None;
         };
 
-        let labels = deployment
-            .pod_labels
-            .iter()
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect();
+        let labels = deployment.pod_label_map();
         let selecting: Vec<Budget> = in_namespace
             .values()
             .filter(|(selector, _)| selector.matches(&labels))

@@ -243,3 +243,16 @@ fn reports_a_misplaced_or_misspelled_opt_in() {
         );
     }
 }
+
+#[test]
+fn pod_template_can_only_opt_out() {
+    for (value, expected) in [
+        ("Off", Some("Off")),
+        ("false", Some("false")),
+        ("Auto", None),
+    ] {
+        let template = serde_json::json!({"annotations": {HANDOVER_ANNOTATION: value}});
+        let template = serde_json::from_value(template).unwrap();
+        assert_eq!(handover(&ObjectMeta::default(), &template), expected);
+    }
+}

@@ -196,3 +196,18 @@ fn slow_startup_prolongs_the_outage_of_a_stranded_pod_by_at_most_a_minute() {
     };
     assert_eq!(released_after(scene, |_| {}, stranded), Some(60));
 }
+
+#[test]
+fn client_that_does_not_retry_is_not_held() {
+    let fleetlock = "system:serviceaccount:default:fleetlock";
+    let mut scene = drained(1);
+    assert!(scene.settings().ignores_evictor(fleetlock));
+    assert!(
+        !scene
+            .settings()
+            .ignores_evictor("system:serviceaccount:kube-system:kured")
+    );
+
+    scene.settings().consent = Consent::Owner;
+    assert!(!scene.settings().ignores_evictor(fleetlock));
+}

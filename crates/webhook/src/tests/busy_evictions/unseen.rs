@@ -123,6 +123,31 @@ async fn protected_pod_is_held_if_cache_is_stale() {
 }
 
 #[tokio::test]
+async fn default_policy_notices_a_cordon_that_is_newer_than_the_cache() {
+    let node = |is_cordoned: bool| {
+        Reply::Json(
+            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"},
+            "spec": {"unschedulable": is_cordoned}}),
+        )
+    };
+    for (reply, expected) in [
+        (node(true), "Hold NotSeenYet"),
+        (node(false), "Allow NoRemovalSignal"),
+        (Reply::Status(500, "timed out"), "Hold NotSeenYet"),
+    ] {
+        let pod = Reply::Json(stored_pod(without_rule));
+        let api = api(&[(POD, pod), ("GET /api/v1/nodes/node-1", reply)]).await;
+        let config = "evictionHold: {defaultPolicy: {enabled: true}}";
+        let webhook = webhook_with_rules_and(config, Some(&api), |_| {}).await;
+        webhook.cache_deployment();
+        IndexSink(webhook.handlers.index.clone()).delete(Webhook::policy(&json!({})));
+
+        let (decision, response) = webhook.evict(EVICTION).await;
+        assert_eq!(decision, expected, "{response}");
+    }
+}
+
+#[tokio::test]
 async fn held_pod_cached_as_unready_is_not_rechecked() {
     let protected = stored_pod(without_rule);
     let api = api(&[(POD, Reply::Json(protected))]).await;
