@@ -62,7 +62,10 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         request_timeout: args.connect.request_timeout,
         query: args.query(),
         consent: args.consent(),
-        namespace: client.default_namespace().to_owned(),
+        test_namespace: args
+            .test_namespace
+            .unwrap_or_else(|| client.default_namespace().to_owned()),
+        test_image: args.test_image,
         belay_namespace: args.belay.belay_namespace,
         baseline: baseline.map(Arc::new),
         exec: args.exec,

@@ -1,6 +1,8 @@
 //! The requests to the API server.
 
 pub(crate) mod pre_pulls;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -25,7 +27,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::node::{LEASE_NAMESPACE, Node};
-use crate::protocol::{ErrorKind, RequestError, Sandbox};
+use crate::protocol::{ErrorKind, RequestError};
+use crate::start_events::StartEvents;
 
 /// The API server's own default limit for a request.
 const LIST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -180,28 +183,16 @@ pub(crate) async fn has_job_failed(
 }
 
 /// Returns what the kubelet's Events show about a pod's sandbox (`pkg/kubelet/events/event.go`).
-pub(crate) async fn sandbox(client: &Client, pod: &ObjectRef) -> Result<Sandbox, RequestError> {
+pub(crate) async fn start_events(
+    client: &Client,
+    pod: &ObjectRef,
+) -> Result<StartEvents, RequestError> {
     let fields = format!(
         "metadata.namespace={},involvedObject.uid={}",
         pod.namespace, pod.uid
     );
-    let events = list::<core::v1::Event, belay_objects::Event>(client, &fields).await?;
-    let has_any = |reasons: [&str; 2]| {
-        events
-            .iter()
-            .any(|event| reasons.contains(&event.reason.as_str()))
-    };
-
-    // The kubelet needs a pod's images only after it has created the sandbox.
-    Ok(if has_any(["Pulling", "Pulled"]) {
-        Sandbox::Created
-    } else if has_any(["FailedCreatePodSandBox", "NetworkNotReady"]) {
-        Sandbox::Failed
-    } else if has_any(["FailedMount", "FailedAttachVolume"]) {
-        Sandbox::Untried
-    } else {
-        Sandbox::Unknown
-    })
+    let events = list::<core::v1::Event, _>(client, &fields).await?;
+    Ok(StartEvents::of(events))
 }
 
 pub(crate) async fn evict(
@@ -224,15 +215,21 @@ pub(crate) async fn evict(
         return Ok(());
     };
 
-    // An overloaded API server also responds with 429, but without naming a webhook.
-    let kind = if is_budget_denial(&message) {
+    Err(RequestError {
+        kind: denial_kind(&message),
+        message,
+    })
+}
+
+/// An overloaded API server also responds with 429, but without naming a webhook or a budget.
+fn denial_kind(message: &str) -> ErrorKind {
+    if is_budget_denial(message) {
         ErrorKind::Budget
     } else if message.contains("webhook") {
         ErrorKind::Held
     } else {
         ErrorKind::Denied
-    };
-    Err(RequestError { kind, message })
+    }
 }
 
 fn is_budget_denial(message: &str) -> bool {

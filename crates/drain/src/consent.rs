@@ -170,6 +170,19 @@ impl AcceptFlags {
         self.covers(&finding.workload) || (is_tolerated && finding.severity != Severity::Blocked)
     }
 
+    /// Returns whether only `--accept restarts` accepts that a workload loses all its pods.
+    pub(crate) fn accepts_outage_as_restart(&self, finding: &Finding) -> bool {
+        let is_outage = matches!(
+            finding.reason,
+            FindingReason::NoReplicaLeft | FindingReason::WebhookLosesBackends
+        );
+        let other_flags = Self {
+            restarts: false,
+            ..self.clone()
+        };
+        is_outage && self.accepts(finding) && !other_flags.accepts(finding)
+    }
+
     /// Returns whether the finding is about a Job that the run lets finish.
     pub(crate) fn awaits_job(&self, finding: &Finding) -> bool {
         finding.impact.can_finish && !self.accepts(finding)

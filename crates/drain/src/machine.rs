@@ -13,6 +13,7 @@ mod departures;
 mod dispatch;
 mod emptying;
 mod evictions;
+mod fit;
 mod handovers;
 mod health;
 mod load_balancers;
@@ -23,16 +24,18 @@ mod nodes;
 mod observed;
 mod outages;
 mod outbox;
+mod overdue;
 mod overrides;
 mod own_pods;
 mod pause;
 mod peers;
 mod pre_pulls;
+mod proofs;
 mod recheck;
 mod replacements;
 mod requests;
+mod rescue;
 mod run_record;
-mod sandboxes;
 mod state;
 mod summarize;
 mod updates;
@@ -46,7 +49,9 @@ use self::context::Context;
 use self::dispatch::Dispatcher;
 use self::node_run::{NodeRun, Phase};
 use self::pre_pulls::PrePulls;
+use self::rescue::Rescues;
 use self::state::State;
+use crate::claim::RENEWAL_INTERVAL;
 use crate::event::WaitMessage;
 use crate::progress::{Record, Step};
 use crate::proposal::Proposal;
@@ -63,6 +68,7 @@ struct Steering {
     nodes: Vec<NodeRun>,
     dispatcher: Dispatcher,
     pre_pulls: PrePulls,
+    rescues: Rescues,
     closing: Option<Closing>,
     /// What each node is shown to wait for.
     shown: BTreeMap<String, Shown>,
@@ -85,6 +91,7 @@ impl<'a> Machine<'a> {
             nodes: names.map(|name| NodeRun::new(&cx, name)).collect(),
             dispatcher: Dispatcher::new(now),
             pre_pulls: PrePulls::default(),
+            rescues: Rescues::default(),
             closing: None,
             shown: BTreeMap::new(),
         };
@@ -101,7 +108,7 @@ impl<'a> Machine<'a> {
         let mut cx = self.state.context();
         let outcome = self.steering.advance(&mut cx);
         cx.write_marks();
-        cx.poll_nodes();
+        cx.poll_nodes(self.steering.is_near_timeout(&cx));
         let waits = self.steering.changed_waits(&cx);
 
         let mut actions = self.state.finish_step(waits);
@@ -119,10 +126,16 @@ impl<'a> Machine<'a> {
 impl Steering {
     /// Returns the outcome if the run has ended.
     fn advance(&mut self, cx: &mut Context<'_>) -> Option<Outcome> {
+        if self.closing.as_ref().is_none_or(Closing::is_checking) {
+            cx.update_proofs();
+            self.rescues.advance(cx);
+        }
+
         if self.closing.is_none() {
             health::follow_defects(cx);
             self.advance_nodes(cx);
             cx.update_replacements();
+            overdue::follow(cx);
             self.dispatcher.advance(cx, &mut self.nodes);
             self.update_in_progress(cx);
             self.pass_on_marks(cx);
@@ -130,11 +143,15 @@ impl Steering {
         } else {
             cx.update_replacements();
             if self.closing.as_ref().is_some_and(Closing::is_checking) {
+                overdue::follow(cx);
                 self.pass_on_marks(cx);
             }
         }
         self.pre_pulls.advance(cx);
 
+        if self.rescues.is_in_progress() {
+            return None;
+        }
         let closing = self.closing.as_mut()?;
         closing.advance(cx, &mut self.nodes, &mut self.pre_pulls)
     }
@@ -251,6 +268,12 @@ impl Steering {
         if has_not_started || cx.run.in_progress.is_empty() {
             self.closing = Some(Closing::new(cx, has_not_started));
         }
+    }
+
+    /// Returns whether a wait is about to exceed `--timeout`.
+    fn is_near_timeout(&self, cx: &Context<'_>) -> bool {
+        let mut starts = self.shown.values().filter_map(|shown| shown.since);
+        starts.any(|since| cx.timeout.is_exceeded(cx.elapsed(since) + RENEWAL_INTERVAL))
     }
 
     /// Returns an action for each node whose waits differ from those that are shown.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use belay_cluster::apply::FIELD_MANAGER;
 pub(crate) use belay_core::labels::EXCLUDED_BY_DRAIN;
-use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, control_plane_members};
+use belay_core::labels::{ARCHITECTURE, EXCLUDE_FROM_LOAD_BALANCERS, OS, control_plane_members};
 use belay_core::taints::{BY_CONDITION, NOT_READY, REMOVING, UNREACHABLE, UNSCHEDULABLE};
-use belay_objects::{Condition, NodeSpec};
+use belay_inspect::node_fit::NodeProfile;
+use belay_objects::{Condition, Meta, NodeSpec, Resources};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
@@ -33,6 +34,7 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct NodeStatus {
+    allocatable: Resources,
     conditions: Vec<Condition>,
     node_info: NodeInfo,
 }
@@ -67,8 +69,43 @@ impl Node {
     }
 
     pub(crate) fn is_ready_control_plane(&self) -> bool {
-        let has_label = control_plane_members().any(|key| self.labels().contains_key(key));
-        has_label && self.is_ready() && !self.is_being_removed()
+        self.is_control_plane() && self.is_ready() && !self.is_being_removed()
+    }
+
+    fn is_control_plane(&self) -> bool {
+        control_plane_members().any(|key| self.labels().contains_key(key))
+    }
+
+    /// Returns a value that similar nodes share: their role, pool, operating system and architecture.
+    pub(crate) fn kind(&self) -> String {
+        let meta = Meta {
+            labels: self.labels().clone(),
+            ..Meta::default()
+        };
+        let role = if self.is_control_plane() {
+            "control-plane"
+        } else {
+            "worker"
+        };
+        let parts = [
+            Some(role),
+            meta.pool_name(),
+            meta.label(OS),
+            meta.label(ARCHITECTURE),
+        ];
+        parts.map(Option::unwrap_or_default).join("/")
+    }
+
+    /// Returns what the node offers to pods, apart from what a run itself changes.
+    pub(crate) fn profile(&self) -> NodeProfile {
+        let mut profile = NodeProfile {
+            labels: self.labels().clone(),
+            taints: self.spec.taints.clone(),
+            allocatable: self.status.allocatable.clone(),
+        };
+        profile.labels.remove(EXCLUDE_FROM_LOAD_BALANCERS);
+        profile.taints.retain(|taint| taint.key != UNSCHEDULABLE);
+        profile
     }
 
     /// Returns the conditions that keep new pods off the node, or whose taints still do.

@@ -19,8 +19,8 @@ pub struct Options {
     /// How long the client waits for data. Zero means no limit.
     pub request_timeout: Duration,
     pub belay_namespace: String,
-    /// The namespace of the kubeconfig's context, which gets the test pods.
-    pub namespace: String,
+    pub test_namespace: String,
+    pub test_image: String,
     pub query: DrainQuery,
     pub consent: AcceptFlags,
     pub baseline: Option<Arc<Baseline>>,

@@ -4,6 +4,8 @@ use belay_cluster::apply::{describe_pod, try_held_pod, update_held_pod, with_tim
 use belay_cluster::held_pod;
 use belay_inspect::drain_plan::DrainQuery;
 use belay_inspect::input::Progress;
+use belay_inspect::node_fit;
+use belay_snapshot::Cluster;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -63,7 +65,9 @@ impl Performer<'_> {
             Request::GetJobFailure(job) => {
                 Reply::JobFailure(api::has_job_failed(client, &job).await?)
             }
-            Request::GetSandbox(pod) => Reply::Sandbox(api::sandbox(client, &pod).await?),
+            Request::GetStartEvents(pod) => {
+                Reply::StartEvents(api::start_events(client, &pod).await?)
+            }
             Request::Detach { pod, detachment } => {
                 let write = update_held_pod(client, &pod, |meta| {
                     held_pod::mark_for_drain(meta, &detachment)
@@ -99,6 +103,14 @@ impl Performer<'_> {
                 Box::pin(api::pre_pulls::perform(client, &name, request)).await?
             }
             Request::Forecast { query, .. } => Box::pin(self.forecast(query)).await?,
+            Request::FindMisfits(query) => {
+                let question = move |cluster| node_fit::misfits(cluster, &query);
+                Reply::Misfits(Box::pin(self.ask(question)).await?)
+            }
+            Request::FindTargets(query) => {
+                let question = move |cluster| node_fit::targets(cluster, &query);
+                Reply::NodeNames(Box::pin(self.ask(question)).await?)
+            }
             Request::Run {
                 flag,
                 node,
@@ -109,13 +121,19 @@ impl Performer<'_> {
 
     async fn forecast(&self, query: DrainQuery) -> Result<Reply, RequestError> {
         let documents = self.documents.current(self.client);
-        match planning::plan(&documents, self.options, query, &Progress::default()).await {
-            Ok(plan) => Ok(Reply::Plan(Box::new(plan))),
-            Err(error) => Err(RequestError {
-                kind: ErrorKind::Unavailable,
-                message: format!("{error:#}"),
-            }),
-        }
+        let plan = planning::plan(&documents, self.options, query, &Progress::default()).await;
+        Ok(Reply::Plan(Box::new(
+            plan.map_err(|error| unavailable(&error))?,
+        )))
+    }
+
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl FnOnce(Cluster) -> anyhow::Result<T> + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let documents = self.documents.current(self.client);
+        let answer = planning::ask(&documents, self.options, question).await;
+        answer.map_err(|error| unavailable(&error))
     }
 
     async fn run_command(
@@ -157,5 +175,12 @@ impl Performer<'_> {
                 message: error.to_string(),
             }),
         }
+    }
+}
+
+fn unavailable(error: &anyhow::Error) -> RequestError {
+    RequestError {
+        kind: ErrorKind::Unavailable,
+        message: format!("{error:#}"),
     }
 }

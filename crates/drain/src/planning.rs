@@ -12,6 +12,7 @@ use belay_inspect::forecast::busy;
 use belay_inspect::forecast::installation::Installation;
 use belay_inspect::input::{Kinds, Progress, read_with_progress};
 use belay_objects::{Kind, RelatedKind};
+use belay_snapshot::Cluster;
 use kube::Client;
 
 use crate::options::Options;
@@ -33,16 +34,13 @@ impl<'a> SharedDocuments<'a> {
     }
 }
 
-/// Reads the cluster, plans the drains, and applies the baseline. Fails if a required kind cannot be listed, or if the
-/// input is known to be incomplete.
-pub(crate) async fn plan(
+/// Reads the cluster. Fails if a required kind cannot be listed.
+async fn read(
     documents: &Documents<'_>,
     options: &Options,
-    query: DrainQuery,
     progress: &Progress,
-) -> anyhow::Result<DrainPlan> {
-    let client = documents.client;
-    let mut cluster = Box::pin(read_with_progress(
+) -> anyhow::Result<Cluster> {
+    let cluster = Box::pin(read_with_progress(
         documents,
         &options.belay_namespace,
         Kinds::WithRelated,
@@ -59,7 +57,29 @@ pub(crate) async fn plan(
             unread.message
         );
     }
+    Ok(cluster)
+}
 
+/// Reads the cluster, and answers a question about it on another thread.
+pub(crate) async fn ask<T: Send + 'static>(
+    documents: &Documents<'_>,
+    options: &Options,
+    question: impl FnOnce(Cluster) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let cluster = read(documents, options, &Progress::default()).await?;
+    let answer = tokio::task::spawn_blocking(move || question(cluster));
+    answer.await.context("the simulation was interrupted")?
+}
+
+/// Reads the cluster, plans the drains, and applies the baseline. Fails if the input is known to be incomplete.
+pub(crate) async fn plan(
+    documents: &Documents<'_>,
+    options: &Options,
+    query: DrainQuery,
+    progress: &Progress,
+) -> anyhow::Result<DrainPlan> {
+    let client = documents.client;
+    let mut cluster = read(documents, options, progress).await?;
     if options.query.scale_up {
         add_karpenter_metrics(&mut cluster, client).await;
     }

@@ -14,16 +14,18 @@ use belay_core::operators::Role;
 use belay_decide::view::{ObjectRef, PodView, STALL_WAIT};
 use belay_forecast::WorkloadId;
 use belay_inspect::pre_pull_pod::is_pre_pull;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodStatus;
 use serde::Deserialize;
 use serde_json::Value;
 
 use self::start::Start;
+use crate::node_test::TestStatus;
 use crate::pre_pull::status::Pull;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Value")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Pod {
     pub(crate) view: PodView,
     /// Its workload, as a finding names it.
@@ -45,8 +47,11 @@ pub(crate) struct Pod {
     /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
     pub(crate) stamp: String,
     pub(crate) start: Start,
-    /// Set if this is a pre-pull pod, which belongs to no workload.
+    has_readiness_probe: bool,
+    /// Set if this is a pre-pull pod or a test pod, which belongs to no workload.
     pub(crate) pull: Option<Box<Pull>>,
+    /// Set in the same case.
+    pub(crate) test: Option<Box<TestStatus>>,
 }
 
 /// Returns `NAMESPACE/NAME`.
@@ -87,8 +92,19 @@ impl Pod {
     }
 
     /// Returns whether the pod has started well: it is ready, and its containers have run for a while.
-    pub(crate) fn runs_well(&self, now: Timestamp) -> bool {
+    fn runs_well(&self, now: Timestamp) -> bool {
         self.is_ready() && self.start.has_settled(now)
+    }
+
+    /// Returns whether the pod's readiness shows that it works. Without a probe, it is also ready before its first crash.
+    pub(crate) fn is_readiness_credible(&self, now: Timestamp) -> bool {
+        self.runs_well(now) || (self.has_readiness_probe && !self.start.has_crashed)
+    }
+
+    /// Returns how long a pod that is starting has had its node.
+    pub(crate) fn time_on_node(&self, now: Timestamp) -> SignedDuration {
+        let starting = self.view.startup.underway();
+        now.duration_since(starting.map_or(self.view.created_at, |start| start.since))
     }
 
     /// Returns whether the pod is neither ready, nor starting, nor unready for only a moment.
@@ -145,6 +161,10 @@ impl TryFrom<Value> for Pod {
         let has_succeeded = pod.spec.runs_to_completion()
             && (view.phase == PodPhase::Succeeded || has_exited_with_zero(&json));
         let status: Option<PodStatus> = Deserialize::deserialize(&json["status"])?;
+        let status = status.unwrap_or_default();
+        let mut containers = json["spec"]["containers"].as_array().into_iter().flatten();
+        let has_readiness_probe =
+            containers.any(|container| container["readinessProbe"].is_object());
         let pull = if is_pre_pull(&metadata.name, &metadata.labels) {
             let manifest = serde_json::from_value(json)?;
             Some(Box::new(Pull::of(&manifest)))
@@ -153,7 +173,9 @@ impl TryFrom<Value> for Pod {
         };
 
         Ok(Self {
+            test: pull.is_some().then(|| Box::new(TestStatus::of(&status))),
             pull,
+            has_readiness_probe,
             view,
             workload,
             controller: metadata.pod_controller(),
@@ -166,7 +188,7 @@ impl TryFrom<Value> for Pod {
                 .instances()
                 .map(|instances| instances.role(&metadata.labels)),
             stamp: stamp(&pod),
-            start: Start::of(&status.unwrap_or_default(), pod.status.last_start_time()),
+            start: Start::of(&status, pod.status.last_start_time()),
             labels: pod.metadata.labels,
             finalizers: pod.metadata.finalizers,
         })

@@ -9,12 +9,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::{NodeSelection, WorkloadId};
+use belay_inspect::node_fit::NodeProfile;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::node::PROGRESS_ANNOTATION;
+use crate::node_test::TestParts;
 use crate::residents::Residents;
 
 /// After this time without progress, the same command is another maintenance, which must not skip any node.
@@ -76,6 +78,9 @@ pub(crate) struct Series {
     pub(crate) awaited: BTreeMap<WorkloadId, Recovery>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) closed_at_start: ClosedBudgets,
+    /// What has passed before a maintenance, by [`Node::kind`](crate::node::Node::kind).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) passed_tests: BTreeMap<String, TestParts>,
 }
 
 /// For each workload of `--override-budget`, the budgets that could never open at the start of the first attempt with that
@@ -101,12 +106,30 @@ pub(crate) struct Record {
     /// A run has cordoned the node after its maintenance, because it was not healthy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) cordoned_as_broken: bool,
-    /// Another client had cordoned the node during the run, so the run does not uncordon it.
+    /// Another client has cordoned the node, so the run does not uncordon it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_cordon: bool,
     /// Set directly before `--exec` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) residents: Option<Residents>,
+    #[serde(default, skip_serializing_if = "EarlierState::is_empty")]
+    pub(crate) before: EarlierState,
+}
+
+/// What a node did before its maintenance, and must do again. A finished node needs none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct EarlierState {
+    /// The pods that the drain moves, by `NAMESPACE/NAME`.
+    pub(crate) pods: BTreeMap<String, WorkloadId>,
+    pub(crate) profile: Option<NodeProfile>,
+    pub(crate) tests: TestParts,
+}
+
+impl EarlierState {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What a workload must get back after its evictions.
@@ -145,6 +168,11 @@ impl Record {
     /// Returns whether `--exec` can have modified the node.
     pub(crate) fn has_started_command(&self) -> bool {
         self.residents.is_some()
+    }
+
+    /// Returns whether a cordon of the node is that of a run.
+    pub(crate) fn owns_cordon(&self) -> bool {
+        matches!(self.step, Step::Started | Step::Maintained) && !self.keeps_cordon
     }
 
     /// Returns `None` if the node has no progress annotation, or one that cannot be parsed.

@@ -57,6 +57,8 @@ pub struct Proposal {
     pub(crate) closed_at_start: ClosedBudgets,
     /// What `--override-budget` would do for the workloads that block the run, in sentences.
     override_hints: Vec<String>,
+    /// Why the API server would reject the test pods.
+    test_denial: Option<String>,
     /// All nodes before the run, by name.
     pub(crate) nodes: BTreeMap<String, Node>,
     /// When the newest Node was created.
@@ -76,6 +78,17 @@ fn node_names(nodes: &[Node], is_wanted: impl Fn(&Node) -> bool) -> BTreeSet<Str
         .filter(|node| is_wanted(node))
         .map(|node| node.name().to_owned())
         .collect()
+}
+
+/// Returns the nodes that another client has cordoned, for example for a repair. Only its name lets `--exec` uncordon one.
+fn kept_cordons(options: &Options, nodes: &[Node]) -> BTreeSet<String> {
+    if options.exec.is_none() || matches!(options.query.nodes, NodeSelection::Named(_)) {
+        return BTreeSet::new();
+    }
+    node_names(nodes, |node| {
+        let record = Record::read(&node.metadata);
+        node.spec.unschedulable && !record.is_some_and(|record| record.owns_cordon())
+    })
 }
 
 /// Plans the drains of the selected nodes, which an `earlier` run of the same command can have deleted or relabeled.
@@ -131,6 +144,7 @@ impl Proposal {
             None => None,
         };
 
+        options.query.kept_cordons = kept_cordons(&options, all_nodes);
         let mut plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
         ensure!(!plan.nodes.is_empty(), "no node is selected");
 
@@ -176,6 +190,7 @@ impl Proposal {
             blocked: BTreeMap::new(),
             closed_at_start,
             override_hints: Vec::new(),
+            test_denial: None,
             options,
             plan,
             claims,
@@ -476,10 +491,18 @@ impl Proposal {
         let cordoned_by_user = selected
             .iter()
             .filter(|node| self.is_cordoned(node) && !unfinished.contains_key(*node));
-        let nodes = list_at_most(cordoned_by_user, 10);
-        if !nodes.is_empty() {
+        let (kept, lifted): (Vec<&String>, Vec<&String>) =
+            cordoned_by_user.partition(|node| self.options.query.kept_cordons.contains(*node));
+        if !kept.is_empty() {
             warnings.push(format!(
-                "nodes that are already cordoned are also uncordoned after --exec: {nodes}"
+                "nodes that are already cordoned remain cordoned after --exec, unless you name them: {}",
+                list_at_most(kept, 10)
+            ));
+        }
+        if !lifted.is_empty() {
+            warnings.push(format!(
+                "nodes that are already cordoned are also uncordoned after --exec: {}",
+                list_at_most(lifted, 10)
             ));
         }
 

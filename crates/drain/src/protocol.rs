@@ -1,10 +1,13 @@
 //! The input and the output of the state machine.
 
+use std::collections::BTreeMap;
+
 use belay_cluster::apply::ApplyError;
 use belay_decide::action::Detachment;
 use belay_decide::view::{DeploymentView, ObjectRef, ReplicaSetView};
 use belay_forecast::{PlannedPrePull, WorkloadId};
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
+use belay_inspect::node_fit::{MisfitQuery, TargetQuery};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod as Manifest;
@@ -16,6 +19,7 @@ use crate::node::Node;
 use crate::pod::Pod;
 use crate::pre_pull::manifest::Original;
 use crate::scale::Scale;
+use crate::start_events::StartEvents;
 use crate::summary::Summary;
 
 /// Something that has happened since the previous step.
@@ -126,7 +130,7 @@ pub(crate) enum Request {
     GetDaemonSet(WorkloadId),
     GetJobFailure(WorkloadId),
     /// Reads the kubelet's Events about a pod.
-    GetSandbox(ObjectRef),
+    GetStartEvents(ObjectRef),
     Detach {
         pod: ObjectRef,
         detachment: Detachment,
@@ -152,6 +156,9 @@ pub(crate) enum Request {
         node: String,
         query: DrainQuery,
     },
+    /// Like a forecast, these two read the whole cluster.
+    FindMisfits(MisfitQuery),
+    FindTargets(TargetQuery),
     /// Runs one of the user's commands. Only one that runs alone gets the terminal.
     Run {
         flag: CommandFlag,
@@ -169,6 +176,7 @@ pub(crate) enum PrePullRequest {
         manifest: Box<Manifest>,
         is_dry_run: bool,
     },
+    /// Finds the nodes whose status lists an image.
     FindCopies {
         image: String,
     },
@@ -209,23 +217,14 @@ pub(crate) enum Reply {
     Original(Box<Original>),
     /// A new pod, with the changes of admission.
     Admitted(Box<Manifest>),
-    Sandbox(Sandbox),
-    /// The nodes whose status lists an image.
-    Copies(Vec<String>),
+    StartEvents(StartEvents),
+    NodeNames(Vec<String>),
+    /// Why each pod does not fit, by `NAMESPACE/NAME`.
+    Misfits(BTreeMap<String, String>),
     /// A write to a pod has succeeded.
     Written,
     Plan(Box<DrainPlan>),
     Exited(CommandStatus),
-}
-
-/// What the kubelet's Events show about a pod's sandbox.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sandbox {
-    Created,
-    Failed,
-    /// The kubelet still waits for a volume.
-    Untried,
-    Unknown,
 }
 
 /// How a command has ended.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::eviction::Controller;
 use belay_core::taints::tolerates;
 use belay_forecast::WorkloadId;
+use belay_inspect::node_fit::NodeProfile;
 use belay_objects::{LabelSelector, NodeTerm, PodSpec, Taint};
 use serde::{Deserialize, Serialize};
 
@@ -117,8 +118,8 @@ impl Residents {
 
 /// Returns whether a DaemonSet with this template runs on the node if that is healthy (`NodeShouldRunDaemonPod` in
 /// `pkg/controller/daemon`).
-pub(crate) fn belongs_on(template: &PodSpec, node: &Node) -> bool {
-    let labels = node.labels();
+pub(crate) fn belongs_on(template: &PodSpec, node: &NodeProfile) -> bool {
+    let labels = &node.labels;
     let matches_selector = template
         .node_selector
         .iter()
@@ -131,9 +132,7 @@ pub(crate) fn belongs_on(template: &PodSpec, node: &Node) -> bool {
             .any(|term| may_match(term, labels))
     });
 
-    matches_selector
-        && matches_affinity
-        && node.spec.taints.iter().all(|taint| admits(taint, template))
+    matches_selector && matches_affinity && node.taints.iter().all(|taint| admits(taint, template))
 }
 
 /// Fields and numeric operators are assumed to match, so that the agent remains expected.

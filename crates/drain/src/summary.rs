@@ -10,6 +10,8 @@ use belay_forecast::{WorkloadId, duration};
 use belay_report::page::{HumanReadable, Page, Row};
 use serde::Serialize;
 
+use crate::node_test::TestParts;
+
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Summary {
@@ -29,10 +31,19 @@ pub(crate) struct Summary {
     pub(crate) interrupted_commands: Vec<String>,
     /// The finished nodes whose boot ID did not change.
     pub(crate) not_rebooted: Vec<String>,
+    pub(crate) untested: Vec<Untested>,
     pub(crate) workloads: Vec<Downtime>,
     pub(crate) services: Vec<ServiceDowntime>,
     pub(crate) jobs: Vec<InterruptedJob>,
     pub(crate) overridden_budgets: BTreeSet<OverriddenBudget>,
+}
+
+/// The parts of the test that these nodes did not have to pass after their maintenance.
+#[derive(Serialize)]
+pub(crate) struct Untested {
+    nodes: Vec<String>,
+    parts: TestParts,
+    cause: String,
 }
 
 /// A PodDisruptionBudget despite which the run has deleted a pod.
@@ -147,6 +158,18 @@ pub(crate) struct InterruptedJob {
 }
 
 impl Summary {
+    pub(crate) fn note_untested(&mut self, node: &str, parts: TestParts, cause: &str) {
+        if let Some(known) = self.untested.iter_mut().find(|known| known.parts == parts) {
+            known.nodes.push(node.to_owned());
+        } else if !parts.is_empty() {
+            self.untested.push(Untested {
+                nodes: vec![node.to_owned()],
+                parts,
+                cause: cause.to_owned(),
+            });
+        }
+    }
+
     /// Describes the state that a stopped run leaves, in one line.
     pub(crate) fn describe_state(&self) -> String {
         let cordoned = if self.cordoned.is_empty() {
@@ -226,6 +249,16 @@ impl Summary {
                 0,
                 &format!("{workloads} moved, and always had a ready pod."),
             );
+        }
+        for Untested {
+            nodes,
+            parts,
+            cause,
+        } in &self.untested
+        {
+            let nodes = list_at_most(nodes, 10);
+            let parts = list_at_most(parts, 5);
+            page.paragraph(0, &format!("Not tested on {nodes}: {parts} ({cause})."));
         }
         for OverriddenBudget { budget, workload } in &self.overridden_budgets {
             page.paragraph(

@@ -3,6 +3,7 @@
 //! [`seeds`] runs generated scenarios, and [`cases`] runs written ones. [`rules`] checks both.
 
 mod cases;
+mod defect;
 mod flags;
 mod generator;
 mod model;

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use crate::changes::{self, Trial};
 use crate::facts::{ControlPlane, Facts};
 use crate::inventory::Inventory;
-use crate::query::{Drain, Progress, Query};
+use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
 use crate::{dependents, fixes, gaps, harm, node_order};
@@ -48,6 +48,10 @@ pub fn forecast(
     let model = simulation.model(builder)?;
     if let Some(selector) = drain.and_then(|drain| drain.pod_selector.as_deref()) {
         select_pods(&mut facts, &model, selector)?;
+    }
+    if standalone.is_some_and(|drain| !matches!(drain.nodes, NodeSelection::Named(_))) {
+        let cordoned = || model.cordoned_nodes().map(str::to_owned).collect();
+        facts.kept_cordons.get_or_insert_with(cordoned);
     }
     let mut inventory = Inventory::new(&model, facts.clone());
 

@@ -47,6 +47,9 @@ pub struct Facts {
     pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
     /// Set during a run of `belay drain`: the [`crate::BudgetOverrides::closed`] budgets of its first forecast.
     pub closed_at_start: Option<BTreeSet<String>>,
+    /// The nodes that `belay drain` does not uncordon after their maintenance. Only a run can tell its own cordons from
+    /// others. `None` stands for all cordoned nodes, unless the query names its nodes.
+    pub kept_cordons: Option<BTreeSet<String>>,
     /// Set only if the client is `belay drain`.
     pub role_services: Vec<RoleService>,
     /// The input has a ConfigMap that a pod uses, so [`Self::service_clients`] includes its addresses.

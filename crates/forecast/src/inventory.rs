@@ -60,6 +60,8 @@ pub(crate) struct Inventory<'a> {
     pub(crate) setbacks: Option<Vec<Setback>>,
     /// Empty if the forecast needs no estimates.
     pub(crate) expected_outages: ExpectedOutages,
+    /// See [`Facts::kept_cordons`].
+    pub(crate) kept_cordons: BTreeSet<String>,
     exits: Exits,
     /// See [`Facts::closed_at_start`].
     closed_at_start: Option<BTreeSet<String>>,
@@ -140,6 +142,7 @@ impl<'a> Inventory<'a> {
             expected_outages: ExpectedOutages::new(),
             exits: Exits::Latest,
             closed_at_start: facts.closed_at_start,
+            kept_cordons: facts.kept_cordons.unwrap_or_default(),
             kubectl: format!("kubectl{}", facts.kubectl_flags),
             workload_indexes: OnceCell::new(),
             pods,

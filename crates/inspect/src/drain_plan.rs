@@ -33,6 +33,8 @@ pub struct DrainQuery {
     pub overridden: Vec<String>,
     /// Set during a run. See [`Facts::closed_at_start`].
     pub closed_at_start: Option<BTreeSet<String>>,
+    /// See [`Facts::kept_cordons`].
+    pub kept_cordons: BTreeSet<String>,
     /// `None` drains one node at a time, and does not check whether more would be faster.
     pub parallel: Option<IntOrPercent>,
     /// Replaces the grace period of each evicted pod.
@@ -132,6 +134,7 @@ pub fn plan(
     facts.kubectl_flags.clone_from(&query.kubectl_flags);
     let exclusions = exclude_handovers(&mut facts, query);
     facts.closed_at_start.clone_from(&query.closed_at_start);
+    facts.kept_cordons = Some(query.kept_cordons.clone());
     for workload in &mut facts.workloads {
         let id = workload.id();
         workload.overrides_budgets = query.overridden.iter().any(|text| id.is_named(text));

@@ -10,5 +10,6 @@ pub mod explain;
 pub mod forecast;
 pub mod forecaster;
 pub mod input;
+pub mod node_fit;
 pub mod pre_pull_pod;
 mod related;

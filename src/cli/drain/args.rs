@@ -1,11 +1,12 @@
 //! The flags of `belay drain`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use belay_core::IntOrPercent;
 use belay_core::names::{is_dns_label, is_dns_subdomain};
-use belay_drain::{AcceptFlags, Mode};
+use belay_drain::{AcceptFlags, Mode, TEST_IMAGE};
 use belay_forecast::{NotFound, WorkloadId};
 use belay_inspect::drain_plan::DrainQuery;
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
@@ -74,6 +75,12 @@ pub(in crate::cli) struct DrainArgs {
     /// Create no pod to pull images or to test a node. A missing image then does not stop the run.
     #[arg(long)]
     skip_pre_pull: bool,
+    /// Test each node before and after --exec with this image. It needs BusyBox's sh, grep, sleep, nc and nslookup.
+    #[arg(long, value_name = "IMAGE", default_value = TEST_IMAGE, value_parser = parse_image)]
+    pub(super) test_image: String,
+    /// Create the test pods in this namespace. The default is that of the kubeconfig's context.
+    #[arg(long, value_name = "NAMESPACE", value_parser = parse_namespace)]
+    pub(super) test_namespace: Option<String>,
     /// Assume that an autoscaler adds nodes for pods that fit nowhere.
     #[arg(long)]
     scale_up: bool,
@@ -199,6 +206,20 @@ fn parse_command(text: &str) -> Result<String, &'static str> {
     }
 }
 
+fn parse_image(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains(char::is_whitespace) {
+        return Err("expected an image, such as busybox:1.37.0");
+    }
+    Ok(text.to_owned())
+}
+
+fn parse_namespace(text: &str) -> Result<String, &'static str> {
+    if !is_dns_label(text) {
+        return Err("expected the name of a namespace");
+    }
+    Ok(text.to_owned())
+}
+
 /// As in kubectl, an empty selector matches every pod.
 fn parse_pod_selector(text: &str) -> Result<String, NotFound> {
     if text.trim().is_empty() {
@@ -296,6 +317,7 @@ impl DrainArgs {
             skips_pre_pulls: self.skip_pre_pull,
             overridden: self.override_budget.clone(),
             closed_at_start: None,
+            kept_cordons: BTreeSet::new(),
             parallel: Some(self.parallel),
             grace_period_seconds,
             pod_selector,

@@ -54,7 +54,7 @@ pub(crate) async fn perform(
                 .filter(|node| images::is_listed(node, &image))
                 .filter_map(|node| node.metadata.name)
                 .collect();
-            Reply::Copies(with_image)
+            Reply::NodeNames(with_image)
         }
         PrePullRequest::Delete => {
             with_timeout(object, pods.delete(name, &DeleteParams::default())).await?;

@@ -261,6 +261,23 @@ impl Cache {
             .with_deployment(&key, &<_>::default(), |_, workload, _| query(workload))
     }
 
+    /// Returns the most pods that a workload can need. A Deployment or a StatefulSet without a replica count was deleted.
+    pub(super) fn needed_pods(&self, workload: &WorkloadId) -> u32 {
+        match self.scale(workload) {
+            Some(scale) => scale.replicas,
+            None if matches!(workload.kind(), "Deployment" | "StatefulSet") => 0,
+            None => u32::MAX,
+        }
+    }
+
+    /// Returns the workload's replica count, or its number of pods if that is unknown.
+    pub(super) fn replicas(&self, workload: &WorkloadId) -> usize {
+        match self.scale(workload) {
+            Some(scale) => scale.replicas as usize,
+            None => self.active_pods(workload).count(),
+        }
+    }
+
     /// Returns the replica count of an existing Deployment or StatefulSet, or of an operator's database.
     pub(super) fn scale(&self, workload: &WorkloadId) -> Option<Scale> {
         self.with_deployment(workload, |found| Scale::of_deployment(found.deployment))

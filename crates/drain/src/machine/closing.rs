@@ -165,8 +165,11 @@ impl Closing {
                 return None;
             }
             let subject = "the wait after the last node";
-            let message = cx.timeout.message(subject, &self.timer.cause());
-            return health::stop_for_defects(cx, subject).or(Some(Stop::TimedOut(message)));
+            let message = cx
+                .timeout
+                .message(subject, &cx.describe_waits(&self.timer.waits));
+            return health::stop_for_defects(cx, subject, &self.timer.waits)
+                .or(Some(Stop::TimedOut(message)));
         }
 
         let is_best_effort = matches!(self.stage, Stage::DeletingPrePulls | Stage::Summarizing)
@@ -177,7 +180,7 @@ impl Closing {
             cx.must_give_up(elapsed)
         };
         let must_end = cx.observed.signal == Some(Signal::Abort) || is_overdue;
-        must_end.then(|| Stop::Failed(self.timer.cause()))
+        must_end.then(|| Stop::Failed(cx.describe_waits(&self.timer.waits)))
     }
 
     /// Gives up the current stage, and returns the stage with which the closing continues.
@@ -220,6 +223,9 @@ impl Closing {
 
         health::await_healthy(cx)?;
         await_replacements(cx, self.timer.elapsed(cx.now))?;
+        if !cx.options.consent.covers_all_downtime() {
+            health::await_proof(cx)?;
+        }
 
         if !cx.run.summary.skipped.is_empty() {
             let nodes = list_at_most(&cx.run.summary.skipped, 10);

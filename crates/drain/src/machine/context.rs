@@ -1,5 +1,6 @@
 //! What the parts of the machine can read and write during one step.
 
+mod causes;
 mod reads;
 mod writes;
 
@@ -10,6 +11,7 @@ use super::observed::Observed;
 use super::outbox::Outbox;
 use super::own_pods::OwnPods;
 use super::pause::{Flow, Pause, Timeout};
+use super::proofs::NodeUpdate;
 use super::run_record::RunRecord;
 use super::updates::Updates;
 use crate::event::{Event, EventKind};
@@ -34,6 +36,11 @@ pub(super) struct Context<'a> {
     pub(super) outbox: &'a mut Outbox,
     pub(super) updates: &'a mut Updates,
     pub(super) own_pods: &'a mut OwnPods,
+}
+
+/// Returns whether the node can replace one that `--exec` has deleted.
+fn is_successor(proposal: &Proposal, run: &RunRecord, node: &str) -> bool {
+    run.series.replaced_after.is_some() && !proposal.nodes.contains_key(node)
 }
 
 impl Context<'_> {
@@ -119,6 +126,22 @@ impl Context<'_> {
                 .update(&self.observed.cache, returns_nodes, now);
             self.run.series.awaited = self.run.replacements.outstanding();
         }
+    }
+
+    pub(super) fn update_proofs(&mut self) {
+        if self.has_exec() && self.await_watches().is_ok() {
+            let now = self.server_time();
+            let is_successor = |node: &str| is_successor(self.proposal, self.run, node);
+            let replacements = &self.run.replacements;
+            self.updates
+                .update_proofs(&self.observed.cache, replacements, is_successor, now);
+        }
+    }
+
+    /// Returns whether the node can have the update.
+    pub(super) fn is_updated(&self, node: &str) -> bool {
+        let is_successor = is_successor(self.proposal, self.run, node);
+        self.updates.of(node, is_successor) != NodeUpdate::None
     }
 
     /// Records that the node no longer delays the replacements of its pods.

@@ -15,8 +15,8 @@ use super::context::Context;
 use super::health;
 use super::node_run::{NodeRun, Phase};
 use super::pause::{Flow, Pause, Timer};
-use super::recheck::{self, Delay, NodePlan, RETRY_INTERVAL, Recheck, Verdict};
-use super::requests::Subject;
+use super::recheck::{self, Delay, NodePlan, Recheck, Verdict};
+use super::requests::{CLUSTER_RETRY_INTERVAL, Subject};
 use crate::event::WaitMessage;
 use crate::protocol::{CommandFlag, Request, Stop};
 
@@ -123,7 +123,7 @@ impl Dispatcher {
             StartAttempt::Until(_) if self.timer.waits.is_empty() => {
                 "the command of --until did not return, and was sent SIGTERM".to_owned()
             }
-            _ => self.timer.cause(),
+            _ => cx.describe_waits(&self.timer.waits),
         };
         let subject = format!("the wait before node {}", self.node);
         let message = cx.timeout.message(&subject, &cause);
@@ -137,7 +137,7 @@ impl Dispatcher {
             }
             _ if self.is_blocked => cx.stop(&self.node, Stop::Refused(message)),
             _ => {
-                let stop = health::stop_for_defects(cx, &subject);
+                let stop = health::stop_for_defects(cx, &subject, &self.timer.waits);
                 cx.stop(&self.node, stop.unwrap_or(Stop::TimedOut(message)));
             }
         }
@@ -253,7 +253,7 @@ impl Dispatcher {
     /// Schedules a new attempt if the current one has found something to wait for. Returns the same pause.
     fn retry_later(&mut self, cx: &Context<'_>, pause: Pause) -> Pause {
         if matches!(pause, Pause::Waiting(_)) {
-            self.attempt = StartAttempt::Due(cx.now + RETRY_INTERVAL);
+            self.attempt = StartAttempt::Due(cx.now + CLUSTER_RETRY_INTERVAL);
         }
         pause
     }

@@ -20,6 +20,7 @@ use super::health;
 use super::load_balancers::Deregistration;
 use super::own_pods::PrePullOrder;
 use super::pause::{Flow, Pause};
+use super::pre_pulls::EarlierTest;
 use super::recheck::{NodePlan, Recheck};
 use crate::pod::Pod;
 use crate::progress::Record;
@@ -42,6 +43,7 @@ pub(super) struct Emptying {
     /// The workloads with a pod whose eviction or handover has started.
     pub(super) moved: BTreeSet<WorkloadId>,
     deregistration: Deregistration,
+    test: EarlierTest,
     completion: Option<Completion>,
 }
 
@@ -115,6 +117,7 @@ impl Emptying {
         self.evictions.await_lost_responses(cx)?;
         cx.await_watches()?;
         self.departures.update(cx, &self.plan.node);
+        self.test.follow(cx, &self.plan.node);
 
         let arrivals = self.arrivals(cx)?;
         if arrivals.late.is_empty() {
@@ -201,7 +204,9 @@ impl Emptying {
             ));
         }
         self.await_load_balancers(cx)?;
-        health::await_healthy(cx)
+        health::await_proof(cx)?;
+        health::await_placements(cx, &(&self.moved - &self.plan.handovers.stranded))?;
+        self.test.await_result(cx, &self.plan.node)
     }
 
     /// Returns the running Jobs if nothing else is in progress: no other pod can leave, and the moved ones have recovered.
@@ -251,8 +256,9 @@ impl Emptying {
         self.handovers = Handovers::default();
     }
 
-    /// Lets the pods that were not evicted count for their workloads again.
-    pub(super) fn cancel(&self, cx: &mut Context<'_>) {
+    /// Ends the node's test, and lets the pods that were not evicted count for their workloads again.
+    pub(super) fn cancel(&mut self, cx: &mut Context<'_>) {
+        self.test.end(cx, &self.plan.node);
         for pod in self.departures.remaining() {
             if !self.evictions.is_allowed(pod) {
                 cx.run.replacements.departing.remove(pod.uid());

@@ -1,22 +1,24 @@
-//! Checks that the finished nodes can run new pods, so that a bad update reaches no further node.
+//! Requires evidence that the updated nodes work, so that a bad update reaches no further node.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use belay_core::wording::list_at_most;
 use belay_forecast::WorkloadId;
-use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use belay_inspect::node_fit::NodeProfile;
 use jiff::SignedDuration;
 
 use super::context::Context;
 use super::pause::{Flow, Pause};
 use super::requests::Freshness;
-use super::sandboxes;
 use crate::consent;
+use crate::event::WaitMessage;
 use crate::node::Node;
 use crate::pod::Pod;
 use crate::protocol::{Reply, Request, Stop};
 use crate::residents::{self, MissingResident, Residents};
+
+/// How long a controller and the scheduler can need to place a pod's replacement.
+const PLACEMENT_WAIT: SignedDuration = SignedDuration::from_secs(10);
 
 /// How often the nodes are listed while one is unhealthy. Only a newer list can show that all are healthy.
 const NODES_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
@@ -42,6 +44,85 @@ pub(super) struct NodeDefect {
 /// Waits until all finished nodes are healthy.
 pub(super) fn await_healthy(cx: &mut Context<'_>) -> Flow {
     await_none(&defects(cx)?)
+}
+
+/// Also waits until each workload with a pod on an updated node has been available on one, or has its pods back.
+pub(super) fn await_proof(cx: &mut Context<'_>) -> Flow {
+    await_healthy(cx)?;
+    let waits: Vec<WaitMessage> = unproven_pods(cx).into_iter().map(|pod| pod.wait).collect();
+    if waits.is_empty() {
+        return Ok(());
+    }
+    Err(Pause::Waiting(waits))
+}
+
+/// Waits until the scheduler has decided about the replacements of these workloads, which can go to updated nodes.
+pub(super) fn await_placements(cx: &Context<'_>, workloads: &BTreeSet<WorkloadId>) -> Flow {
+    if cx.updates.maintained().is_empty() {
+        return Ok(());
+    }
+
+    let cache = &cx.observed.cache;
+    for (workload, proof) in cx.updates.proofs().open() {
+        let is_recent = cache.has_changed_since(workload, cx.now - PLACEMENT_WAIT);
+        if proof.is_unplaced && is_recent && workloads.contains(workload) {
+            return Err(Pause::waiting(format!(
+                "a replacement of {workload} has no node yet"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A moved pod that has yet to show that its updated node works.
+struct UnprovenPod {
+    node: String,
+    workload: WorkloadId,
+    wait: WaitMessage,
+}
+
+/// Returns whether `--accept` lets the run continue without the pod. Once a pod has its sandbox, a failure can be its own.
+pub(super) fn is_waived(cx: &Context<'_>, pod: &Pod) -> bool {
+    cx.options.consent.covers(&pod.workload) && !pod.start.may_lack_sandbox
+}
+
+fn unproven_pods(cx: &mut Context<'_>) -> Vec<UnprovenPod> {
+    let proofs = cx.updates.proofs().open();
+    let pods: Vec<_> = proofs
+        .flat_map(|(_, proof)| proof.pods.clone())
+        .filter(|(_, pod)| !is_waived(cx, pod))
+        .collect();
+
+    let mut unproven = Vec::new();
+    for (node, pod) in pods {
+        let message = format!(
+            "it is not available on updated node {node} yet{}",
+            describe_symptom(cx, &pod)
+        );
+        unproven.push(UnprovenPod {
+            node,
+            workload: pod.workload.clone(),
+            wait: WaitMessage::for_pod(&pod, message),
+        });
+    }
+    unproven
+}
+
+/// Returns ` (SYMPTOM)` if the pod's status or its Events show why it does not work, and otherwise nothing.
+pub(super) fn describe_symptom(cx: &mut Context<'_>, pod: &Pod) -> String {
+    if let Some(problem) = &pod.view.problem {
+        return format!(" ({problem})");
+    }
+    if pod.view.is_finished() {
+        return " (it has failed there)".to_owned();
+    }
+
+    // No decision depends on the symptom, so a failed request only omits it.
+    let events = (!pod.start.has_started)
+        .then(|| cx.start_events(pod).ok())
+        .flatten();
+    let failure = events.as_ref().and_then(|events| events.failure());
+    failure.map_or_else(String::new, |failure| format!(" ({failure})"))
 }
 
 /// Waits until one maintained node is healthy, according to its latest read.
@@ -74,41 +155,66 @@ fn describe(defects: &[NodeDefect]) -> String {
 pub(super) fn follow_defects(cx: &mut Context<'_>) {
     if cx.updates.unhealthy_since().is_some() {
         let _ = defects(cx);
-    } else if !cx.run.replacements.unproven.is_empty() {
-        let _ = known_defects(cx);
     }
 }
 
-/// Returns the stop for a wait that has exceeded `--timeout`, if a finished node is not healthy. That is then the likely
-/// cause, so the node is cordoned.
-pub(super) fn stop_for_defects(cx: &mut Context<'_>, subject: &str) -> Option<Stop> {
+/// Returns the stop for these `waits`, which have exceeded `--timeout`, if an updated node is not healthy or has a pod that
+/// does not work. That is then the likely cause, so the node is cordoned.
+pub(super) fn stop_for_defects(
+    cx: &mut Context<'_>,
+    subject: &str,
+    waits: &[WaitMessage],
+) -> Option<Stop> {
     cx.await_watches().ok()?;
-    let defects = known_defects(cx)
-        .ok()
-        .filter(|defects| !defects.is_empty())?;
-    let message = cx.timeout.message(subject, &describe(&defects));
+    let defects = known_defects(cx).ok()?;
+    let unproven = unproven_pods(cx);
+    let suspects = defects.iter().map(|defect| &defect.node);
+    let suspects: BTreeSet<String> = suspects
+        .chain(unproven.iter().map(|pod| &pod.node))
+        .cloned()
+        .collect();
+    if suspects.is_empty() {
+        return None;
+    }
 
-    let mut broken: BTreeSet<String> = defects.into_iter().map(|defect| defect.node).collect();
+    let mut causes: Vec<WaitMessage> = unproven.iter().map(|pod| pod.wait.clone()).collect();
+    if !defects.is_empty() {
+        causes.splice(..0, WaitMessage::only(describe(&defects)));
+    }
+    for wait in waits {
+        if wait.pod.is_some() && causes.iter().all(|cause| cause.pod != wait.pod) {
+            causes.push(wait.clone());
+        }
+    }
+
+    let mut sentences = vec![cx.timeout.message(subject, &cx.describe_waits(&causes))];
+    if !unproven.is_empty() {
+        let flags = consent::accept_flags(unproven.iter().map(|pod| &pod.workload));
+        sentences.push(format!(
+            "If the update is not the cause, continue with {flags}"
+        ));
+    }
     // The pods that show a defect can be gone when the summary is read.
-    cx.run.summary.unhealthy.extend(broken.clone());
+    cx.run.summary.unhealthy.extend(suspects.clone());
+    sentences.extend(cordon_suspects(cx, suspects));
+    Some(Stop::TimedOut(sentences.join(". ")))
+}
 
-    // Another client's cordon must outlast the next attempt.
-    broken.retain(|name| {
-        let is_schedulable = cx
-            .observed
-            .nodes
-            .get(name)
-            .is_some_and(|node| !node.spec.unschedulable);
-        is_schedulable && cx.updates.maintained().contains_key(name)
-    });
-    if broken.is_empty() {
-        return Some(Stop::TimedOut(message));
+/// Cordons the updated nodes among these, and returns the [`advice`] if there is one.
+pub(super) fn cordon_suspects(
+    cx: &mut Context<'_>,
+    nodes: impl IntoIterator<Item = String>,
+) -> Option<String> {
+    let mut cordoned = Vec::new();
+    for name in nodes {
+        // Another client's cordon must outlast the next attempt.
+        let node = cx.observed.nodes.get(&name);
+        if node.is_some_and(|node| !node.spec.unschedulable) && cx.is_updated(&name) {
+            cordon_as_broken(cx, &name);
+            cordoned.push(name);
+        }
     }
-
-    for name in &broken {
-        cordon_as_broken(cx, name);
-    }
-    Some(Stop::TimedOut(format!("{message}. {}", advice(&broken))))
+    (!cordoned.is_empty()).then(|| advice(&cordoned))
 }
 
 /// Explains the cordon of nodes that have not become healthy.
@@ -139,7 +245,7 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
 }
 
 /// Returns the [missing control plane nodes](missing_control_plane), and the maintained nodes that have a bad
-/// status, lack an agent without a [`waiver`], or cannot start a pod.
+/// status, or lack an agent without a [`waiver`].
 fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     let mut defects = missing_control_plane(cx);
     let mut missing_agents = Vec::new();
@@ -167,7 +273,7 @@ fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     }
 
     for (node, agent) in missing_agents {
-        if waiver(cx, &node, &agent)?.is_none() {
+        if waiver(cx, &node, &agent, None)?.is_none() {
             let description = format!("{} is not ready on finished node {node}", agent.workload);
             defects.push(NodeDefect {
                 node,
@@ -175,10 +281,6 @@ fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
                 workload: Some(agent.workload),
             });
         }
-    }
-
-    for pod in new_pods(cx) {
-        defects.extend(start_failure(cx, &pod)?);
     }
     Ok(defects)
 }
@@ -193,41 +295,6 @@ fn status_problem(node: &Node, residents: &Residents) -> Option<String> {
     }
     let taint = node.outdated_taint()?;
     Some(format!("still has the taint {taint}"))
-}
-
-/// Returns the pods that any healthy node can start: the run's own, and the replacements of pods that ran well.
-fn new_pods(cx: &Context<'_>) -> Vec<Rc<Pod>> {
-    let own = cx.observed.cache.pre_pulls.values().filter(|pod| {
-        pod.labels
-            .get(PRE_PULL_LABEL)
-            .is_some_and(|run| run == cx.run_id())
-            && pod.view.is_active()
-    });
-    own.chain(&cx.run.replacements.unproven).cloned().collect()
-}
-
-/// Returns a defect if the pod is on a finished node, and cannot start. A pull error is no evidence against a node.
-fn start_failure(cx: &mut Context<'_>, pod: &Pod) -> Flow<Option<NodeDefect>> {
-    let node = pod.view.node.as_deref().unwrap_or_default();
-    let remains = cx
-        .observed
-        .nodes
-        .get(node)
-        .is_some_and(|node| !node.is_being_removed());
-    if !remains || !cx.updates.maintained().contains_key(node) {
-        return Ok(None);
-    }
-
-    let defect = |failure: &str, workload: Option<WorkloadId>| NodeDefect {
-        node: node.to_owned(),
-        description: format!("pod {} {failure} on finished node {node}", pod.name()),
-        workload,
-    };
-    // A crash can also be the workload's own fault, so only that can be accepted.
-    if pod.is_crashing(cx.server_time()) && !cx.options.consent.covers(&pod.workload) {
-        return Ok(Some(defect("keeps crashing", Some(pod.workload.clone()))));
-    }
-    Ok(sandboxes::is_missing(cx, pod)?.then(|| defect("gets no sandbox", None)))
 }
 
 /// Returns the nodes in `cx.run.series.control_plane` that are deleted or being removed. Returns none if at least as many
@@ -259,11 +326,13 @@ fn missing_control_plane(cx: &Context<'_>) -> Vec<NodeDefect> {
         .collect()
 }
 
-/// Returns why a workload need not be ready on the node.
+/// Returns why a workload need not be ready on the node. A DaemonSet that selected the profile `before` the maintenance
+/// remains expected, because the update can have lost a label.
 pub(super) fn waiver(
     cx: &mut Context<'_>,
     node: &str,
     missing: &MissingResident,
+    before: Option<&NodeProfile>,
 ) -> Flow<Option<&'static str>> {
     if cx.options.consent.covers(&missing.workload) {
         return Ok(Some("--accept specifies it"));
@@ -277,11 +346,10 @@ pub(super) fn waiver(
     match &*cx.read(request, freshness)? {
         Reply::DaemonSet(None) => Ok(Some("it was deleted")),
         Reply::DaemonSet(Some(set)) => {
-            let belongs = cx
-                .observed
-                .nodes
-                .get(node)
-                .is_none_or(|node| residents::belongs_on(&set.spec.template.spec, node));
+            let template = &set.spec.template.spec;
+            let current = cx.observed.nodes.get(node).map(Node::profile);
+            let belongs = current.is_none_or(|current| residents::belongs_on(template, &current))
+                || before.is_some_and(|before| residents::belongs_on(template, before));
             Ok((!belongs).then_some("it no longer selects the node"))
         }
         _ => Err(Pause::wrong_reply()),

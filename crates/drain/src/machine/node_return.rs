@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
+use belay_inspect::node_fit::NodeProfile;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
@@ -146,6 +147,7 @@ impl NodeReturn {
         cx: &mut Context<'_>,
         name: &str,
         residents: &Residents,
+        before: Option<&NodeProfile>,
         since: Timestamp,
     ) -> Flow {
         cx.await_watches()?;
@@ -169,7 +171,7 @@ impl NodeReturn {
         let mut awaited = Vec::new();
         let mut warnings = Vec::new();
         for missing in residents.missing(pods, is_current) {
-            match health::waiver(cx, name, &missing)? {
+            match health::waiver(cx, name, &missing, before)? {
                 Some(why) => warnings.push(format!(
                     "{} is not ready on the node, but {why}",
                     missing.workload

@@ -14,9 +14,10 @@ use self::withdrawal::Withdrawal;
 use super::context::Context;
 use super::departures::JobPods;
 use super::emptying::{Emptied, Emptying};
+use super::fit::{self, FitCheck};
 use super::node_return::NodeReturn;
 use super::pause::{Flow, Pause, Timer};
-use super::pre_pulls::NodeTest;
+use super::pre_pulls::LaterTest;
 use super::recheck::NodePlan;
 use super::requests::Freshness;
 use crate::consent;
@@ -36,14 +37,14 @@ pub(super) enum Phase {
     AwaitingJobs,
     Cordoning,
     Draining,
-    /// It is empty, and its command waits for the load balancers and for the health of the finished nodes.
+    /// It is empty, and its command waits for the load balancers and for evidence that the updated nodes work.
     Drained,
     Executing,
     /// The command has succeeded, which is being recorded.
     Executed,
     /// It waits for its kubelet.
     Returning,
-    /// It is uncordoned, and waits for its agents and its test pod.
+    /// It waits for its agents and its test. It is uncordoned afterward, unless a workload is down without it.
     Verifying,
     /// Its label is being removed.
     Finishing,
@@ -112,14 +113,16 @@ pub(super) struct NodeRun {
     cordoned_at: Option<Timestamp>,
     emptying: Emptying,
     node_return: NodeReturn,
-    test: NodeTest,
+    fit: FitCheck,
+    test: LaterTest,
     withdrawal: Withdrawal,
 }
 
 impl NodeRun {
     pub(super) fn new(cx: &Context<'_>, name: &str) -> Self {
         let earlier = cx.proposal.unfinished().get(name);
-        let record = earlier.cloned().unwrap_or(Record::at(Step::Queued));
+        let mut record = earlier.cloned().unwrap_or(Record::at(Step::Queued));
+        record.keeps_cordon |= cx.options.query.kept_cordons.contains(name);
         let holder = if cx.proposal.claims.contains_key(name) {
             ClaimHolder::CrashedRun
         } else {
@@ -145,7 +148,8 @@ impl NodeRun {
             cordoned_at: None,
             emptying: Emptying::default(),
             node_return: NodeReturn::default(),
-            test: NodeTest::default(),
+            fit: FitCheck::default(),
+            test: LaterTest::default(),
             withdrawal: Withdrawal::default(),
         }
     }
@@ -317,7 +321,16 @@ impl NodeRun {
             .updates
             .unhealthy_since()
             .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
-        if is_held_too_long && self.strands_pods(cx) {
+        // Such a pod can be what a moved pod waits for.
+        let prolongs_outage = self.phase == Phase::Drained
+            && self.timer.elapsed(cx.now) >= MAX_HOLD
+            && !self.record.down_since.is_empty()
+            && cx
+                .updates
+                .proofs()
+                .open()
+                .any(|(_, proof)| !proof.pods.is_empty());
+        if (is_held_too_long || prolongs_outage) && self.strands_pods(cx) {
             return self.requeue(cx, "its command cannot start, and an evicted pod needs it");
         }
         if self.is_stuck_too_long(cx) {
@@ -403,6 +416,10 @@ impl NodeRun {
 impl NodeRun {
     pub(super) fn start(&mut self, cx: &mut Context<'_>, plan: NodePlan) {
         debug_assert!(cx.run.stop.is_none(), "{} starts after the stop", self.name);
+        self.record
+            .before
+            .pods
+            .extend(fit::moving_pods(cx, &self.name));
         self.occupy(cx);
         self.expect_stranded_pods(cx);
         self.jobs.clear();

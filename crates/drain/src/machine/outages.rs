@@ -1,9 +1,10 @@
-//! Measures how long a workload, or one of its roles, has too few ready pods.
+//! Measures how long a workload, or one of its roles, has too few ready pods, and looks up the forecast for that.
 
 use std::collections::BTreeMap;
 
 use belay_core::quorum;
-use belay_forecast::{RoleService, WorkloadId};
+use belay_forecast::{Estimate, RoleService, WorkloadId};
+use belay_inspect::drain_plan::DrainPlan;
 use jiff::{SignedDuration, Timestamp};
 
 use super::cache::Cache;
@@ -116,9 +117,30 @@ pub(super) struct Outage {
     ended: SignedDuration,
     /// The start of the current outage.
     pub(super) since: Option<Timestamp>,
+    /// When the current outage last waited for a maintenance.
+    excused_at: Option<Timestamp>,
+    pub(super) overdue_since: Option<Timestamp>,
 }
 
 impl Outage {
+    /// Starts the time again that [`Self::becomes_overdue`] compares.
+    pub(super) fn excuse(&mut self, now: Timestamp) {
+        self.excused_at = Some(now);
+    }
+
+    /// Returns whether the current outage exceeds the allowance for the first time.
+    pub(super) fn becomes_overdue(&mut self, allowance: SignedDuration, now: Timestamp) -> bool {
+        let Some(since) = self.since else {
+            return false;
+        };
+        let counts_since = self.excused_at.map_or(since, |at| at.max(since));
+        let is_new = self.overdue_since.is_none() && now.duration_since(counts_since) > allowance;
+        if is_new {
+            self.overdue_since = Some(now);
+        }
+        is_new
+    }
+
     fn total(self, now: Timestamp) -> SignedDuration {
         match self.since {
             Some(since) => self.ended + now.duration_since(since),
@@ -136,8 +158,37 @@ impl Outage {
         } else {
             *self = Self {
                 ended: self.total(now),
-                since: None,
+                ..Self::default()
             };
         }
     }
+}
+
+/// Returns whether the forecast expects the workload, or one that it needs, to be down until a node returns.
+pub(super) fn awaits_node(plan: &DrainPlan, workload: &WorkloadId) -> bool {
+    plan.forecast
+        .findings
+        .iter()
+        .filter(|finding| finding.impact.awaits_node)
+        .any(|finding| finding.workload == *workload || finding.dependents.contains(workload))
+}
+
+/// Returns the forecast downtime, or `None` if it does not end. A dependent is expected to be down as long as the
+/// workloads that it needs.
+pub(super) fn forecast_outage(plan: &DrainPlan, workload: &WorkloadId) -> Option<Estimate> {
+    let needed = plan
+        .forecast
+        .findings
+        .iter()
+        .filter(|finding| finding.dependents.contains(workload))
+        .map(|finding| &finding.workload);
+
+    let outages: Vec<Estimate> = needed
+        .chain([workload])
+        .filter_map(|id| plan.downtime.get(id).copied())
+        .collect::<Option<_>>()?;
+    Some(Estimate {
+        expected: outages.iter().map(|outage| outage.likely()).max(),
+        limit: outages.iter().map(|outage| outage.limit).max().unwrap_or(0),
+    })
 }

@@ -32,8 +32,8 @@ pub(super) struct OwnPods {
     named: usize,
     /// Those that have become obsolete in this step, by `NAMESPACE/NAME`.
     obsolete: Vec<String>,
-    /// A finished node has got no test pod.
-    has_omitted_test: bool,
+    /// Why a part of the first incomplete test has failed before the maintenance.
+    test_failure: Option<String>,
 }
 
 impl OwnPods {
@@ -67,8 +67,11 @@ impl OwnPods {
         std::mem::take(&mut self.obsolete)
     }
 
-    /// Returns whether this is the first omitted test.
-    pub(super) fn note_omitted_test(&mut self) -> bool {
-        !std::mem::replace(&mut self.has_omitted_test, true)
+    pub(super) fn set_test_failure(&mut self, cause: String) {
+        self.test_failure = Some(cause);
+    }
+
+    pub(super) fn test_failure(&self) -> Option<&str> {
+        self.test_failure.as_deref()
     }
 }

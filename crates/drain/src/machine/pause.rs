@@ -1,14 +1,10 @@
 //! How a part of the machine reports that it cannot advance in this step.
 
-use belay_core::wording::counted;
 use belay_forecast::duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::event::WaitMessage;
 use crate::protocol::Stop;
-
-/// How many waits an error message lists.
-const MAX_CAUSES: usize = 3;
 
 /// `Ok` means that the caller can continue. The next step checks a paused condition again.
 pub(super) type Flow<T = ()> = Result<T, Pause>;
@@ -66,17 +62,6 @@ impl Timer {
 
     pub(super) fn elapsed(&self, now: Timestamp) -> SignedDuration {
         now.duration_since(self.since)
-    }
-
-    /// Lists the waits for an error message.
-    pub(super) fn cause(&self) -> String {
-        if self.waits.is_empty() {
-            return "a request has not finished".to_owned();
-        }
-        let shown = self.waits.iter().take(MAX_CAUSES).map(ToString::to_string);
-        let omitted = self.waits.len().saturating_sub(MAX_CAUSES);
-        let rest = (omitted > 0).then(|| format!("Omitted: {}", counted(omitted, "wait")));
-        shown.chain(rest).collect::<Vec<_>>().join(". ")
     }
 }
 

@@ -11,7 +11,7 @@ mod test_pod;
 
 use self::deletions::Deletions;
 use self::pre_pull::PrePull;
-pub(super) use self::test_pod::NodeTest;
+pub(super) use self::test_pod::{EarlierTest, LaterTest, passed_parts};
 use super::context::Context;
 use super::pause::Flow;
 

@@ -13,12 +13,9 @@ use jiff::{SignedDuration, Timestamp};
 use super::context::Context;
 use super::handovers;
 use super::pause::{Flow, Pause};
-use super::requests::Freshness;
+use super::requests::{CLUSTER_RETRY_INTERVAL, Freshness};
 use crate::consent;
 use crate::protocol::{Reply, Request, Stop};
-
-/// How long the cluster is not read again after a failed read.
-pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 /// The question whether a node can be drained now.
 #[derive(Clone)]
@@ -170,7 +167,7 @@ impl Recheck {
         query
     }
 
-    /// Waits for a complete forecast. After a failed one, the next is due in [`RETRY_INTERVAL`].
+    /// Waits for a complete forecast. After a failed one, the next is due in [`CLUSTER_RETRY_INTERVAL`].
     fn forecast(&mut self, cx: &mut Context<'_>) -> Flow<DrainPlan> {
         if cx.now < self.since {
             return Err(Pause::Pending);
@@ -196,7 +193,7 @@ impl Recheck {
             Ok(_) => return Err(Pause::wrong_reply()),
             Err(failure) => failure.message.clone(),
         };
-        self.since = cx.now + RETRY_INTERVAL;
+        self.since = cx.now + CLUSTER_RETRY_INTERVAL;
         Err(Pause::waiting(problem))
     }
 
@@ -291,6 +288,13 @@ impl Recheck {
         let Finding {
             workload, message, ..
         } = first;
+        if takes_all_replicas(cx, first) {
+            return format!(
+                "node {node} would take all replicas of {workload}, which --accept restarts does not cover. {message} To \
+                 accept that, add {}",
+                consent::accept_flag(workload)
+            );
+        }
         if cx.options.consent.accepts(first) {
             return format!(
                 "{workload} can no longer be handed over. {message} {}",
@@ -322,7 +326,7 @@ fn describe_unreachable(cx: &Context<'_>, node: &str) -> String {
 }
 
 fn concern(cx: &Context<'_>, plan: &DrainPlan, node: &str, finding: &Finding) -> Concern {
-    let acceptance = if !cx.options.consent.accepts(finding) {
+    let acceptance = if !cx.options.consent.accepts(finding) || takes_all_replicas(cx, finding) {
         Acceptance::None
     } else if finding.accepted || finding.severity == Severity::Warning {
         Acceptance::Known
@@ -343,6 +347,13 @@ fn concern(cx: &Context<'_>, plan: &DrainPlan, node: &str, finding: &Finding) ->
             && !has_handover(plan)
             && !handovers::is_rejected(cx, workload),
     }
+}
+
+/// Returns whether several replicas would be down together, which the first forecast lacked. A user who accepted restarts
+/// had no reason to expect that, and a bad update can cause it.
+fn takes_all_replicas(cx: &Context<'_>, finding: &Finding) -> bool {
+    cx.options.consent.accepts_outage_as_restart(finding)
+        && cx.observed.cache.replicas(&finding.workload) > 1
 }
 
 fn is_endless(finding: &Finding) -> bool {

@@ -23,8 +23,6 @@ pub(super) struct Replacements {
     pub(super) departing: BTreeSet<String>,
     /// The workloads that lack pods in this step, except those that the run no longer waits for.
     pub(super) awaited: Vec<AwaitedWorkload>,
-    /// The new pods of the moved workloads that have not run well yet, although a departing pod of their revision did.
-    pub(super) unproven: Vec<Rc<Pod>>,
 }
 
 #[derive(Default)]
@@ -33,8 +31,6 @@ pub(super) struct MovedWorkload {
     pub(super) recovery: Recovery,
     /// The UIDs of the pods that it had when its latest node started, and whether each has served since.
     originals: BTreeMap<String, bool>,
-    /// The UIDs of the pods that have run well, so that a later failure has another cause than their node.
-    proven: BTreeSet<String>,
     /// Only an earlier attempt has drained its node, which is queued now. The run does not wait for it yet, because a
     /// replacement can need that node.
     is_queued: bool,
@@ -95,13 +91,19 @@ impl Replacements {
         }
     }
 
-    /// Returns what a later attempt would have to wait for.
-    pub(super) fn outstanding(&self) -> BTreeMap<WorkloadId, Recovery> {
+    /// Returns what each workload must get back.
+    pub(super) fn recoveries(&self) -> impl Iterator<Item = (&WorkloadId, &Recovery)> {
         self.workloads
             .iter()
             .filter(|(_, moved)| moved.recovery.pods > 0 && !moved.is_abandoned)
+            .map(|(workload, moved)| (workload, &moved.recovery))
+    }
+
+    /// Returns what a later attempt would have to wait for.
+    pub(super) fn outstanding(&self) -> BTreeMap<WorkloadId, Recovery> {
+        self.recoveries()
             .take(MAX_RECORDED)
-            .map(|(workload, moved)| (workload.clone(), moved.recovery.clone()))
+            .map(|(workload, recovery)| (workload.clone(), recovery.clone()))
             .collect()
     }
 
@@ -141,7 +143,6 @@ impl Replacements {
     /// `now` is the API server's time.
     pub(super) fn update(&mut self, cache: &Cache, returns_nodes: bool, now: Timestamp) {
         self.awaited.clear();
-        self.unproven.clear();
         for (workload, mut moved) in std::mem::take(&mut self.workloads) {
             let (departing, others): (Vec<&Rc<Pod>>, Vec<&Rc<Pod>>) = cache
                 .active_pods(&workload)
@@ -176,10 +177,6 @@ impl Replacements {
             };
 
             let shortage = order::shortage(moved.recovery.pods, &seen, patience, now);
-            if !moved.is_abandoned {
-                let unproven = others.into_iter().filter(|pod| moved.is_unproven(pod));
-                self.unproven.extend(unproven.cloned());
-            }
 
             match shortage {
                 _ if moved.is_queued => {}
@@ -239,9 +236,6 @@ impl MovedWorkload {
             if let Some(has_served) = self.originals.get_mut(pod.uid()) {
                 *has_served |= serves(pod);
             }
-            if pod.runs_well(now) {
-                self.proven.insert(pod.uid().to_owned());
-            }
         }
 
         if self.recovery.revisions.is_empty() {
@@ -272,12 +266,6 @@ impl MovedWorkload {
                 self.originals.entry(pod.uid().to_owned()).or_default();
             }
         }
-    }
-
-    fn is_unproven(&self, pod: &Pod) -> bool {
-        Some(pod.view.created_at) > self.recovery.newest_pod
-            && self.recovery.revisions.contains(pod.revision())
-            && !self.proven.contains(pod.uid())
     }
 }
 

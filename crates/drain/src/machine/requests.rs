@@ -13,6 +13,9 @@ use crate::protocol::{
 
 pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
 
+/// How long the whole cluster is not read again after a failed read.
+pub(super) const CLUSTER_RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
 /// How long a response is retained after a step has last asked for it.
 const RETENTION: SignedDuration = SignedDuration::from_secs(30);
 
@@ -32,7 +35,7 @@ pub(super) enum Subject {
     Workload(WorkloadId),
     Trial(WorkloadId),
     /// The Events of the pod with this UID.
-    Sandbox(String),
+    StartEvents(String),
     /// The detachment or the return of the pod with this UID.
     PodWrite(String),
     Eviction(String),
@@ -43,6 +46,8 @@ pub(super) enum Subject {
     DryRun(String),
     Copies(String),
     Forecast(String),
+    Misfits(String),
+    Targets(String),
     Command(CommandFlag, String),
 }
 
@@ -63,7 +68,7 @@ impl Subject {
             Request::GetDaemonSet(workload) | Request::GetJobFailure(workload) => {
                 Self::Workload(workload.clone())
             }
-            Request::GetSandbox(pod) => Self::Sandbox(pod.uid.clone()),
+            Request::GetStartEvents(pod) => Self::StartEvents(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
             Request::Evict(pod) | Request::Delete(pod) => Self::Eviction(pod.uid.clone()),
@@ -78,6 +83,8 @@ impl Subject {
                 }
             },
             Request::Forecast { node, .. } => Self::Forecast(node.clone()),
+            Request::FindMisfits(query) => Self::Misfits(query.node.clone()),
+            Request::FindTargets(query) => Self::Targets(query.pod.clone()),
             Request::Run { flag, node, .. } => Self::Command(*flag, node.clone()),
         }
     }
@@ -238,7 +245,9 @@ impl Requests {
             return Err(Pause::Pending);
         };
 
+        let reads_cluster = matches!(request, Request::FindMisfits(_) | Request::FindTargets(_));
         let interval = match (&response.result, freshness) {
+            (Err(_), _) if reads_cluster => CLUSTER_RETRY_INTERVAL,
             (Err(_), _) => RETRY_INTERVAL,
             (Ok(_), Freshness::Polled(_, interval)) => interval,
             (Ok(_), Freshness::Since(_) | Freshness::Within(_)) => SignedDuration::MAX,

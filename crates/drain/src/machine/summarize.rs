@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use belay_core::wording::list_at_most;
 use belay_forecast::Estimate;
-use belay_forecast::{NodeSelection, WorkloadId};
-use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
+use belay_forecast::NodeSelection;
+use belay_inspect::drain_plan::DrainQuery;
 use jiff::Timestamp;
 
 use super::context::Context;
 use super::emptying::evictable;
 use super::health;
 use super::node_run::{NodeRun, Phase};
-use super::outages::RoleOutage;
+use super::outages::{RoleOutage, awaits_node, forecast_outage};
 use super::pause::{Flow, Pause};
 use super::requests::Freshness;
 use crate::protocol::{Reply, Request};
@@ -118,7 +118,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
     }
 
     for (workload, outages) in &cx.run.outages.workloads {
-        if !needs_pods(cx, workload) {
+        if cx.observed.cache.needed_pods(workload) == 0 {
             continue;
         }
         let forecast = forecast_outage(&cx.proposal.plan, workload);
@@ -145,7 +145,7 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
 
     for RoleOutage { role, outage } in cx.run.outages.roles.values().flatten() {
         let observed_seconds = outage.seconds(cx.now);
-        if observed_seconds > 0 && needs_pods(cx, &role.workload) {
+        if observed_seconds > 0 && cx.observed.cache.needed_pods(&role.workload) > 0 {
             summary.services.push(ServiceDowntime {
                 service: role.service.clone(),
                 workload: role.workload.clone(),
@@ -155,41 +155,4 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
         }
     }
     summary
-}
-
-/// A workload that was deleted or scaled to zero after its move is not down.
-fn needs_pods(cx: &Context<'_>, workload: &WorkloadId) -> bool {
-    match cx.observed.cache.scale(workload) {
-        Some(scale) => scale.replicas > 0,
-        None => !matches!(workload.kind(), "Deployment" | "StatefulSet"),
-    }
-}
-
-/// Returns whether the forecast expects the workload, or one that it needs, to be down until a node returns.
-fn awaits_node(plan: &DrainPlan, workload: &WorkloadId) -> bool {
-    plan.forecast
-        .findings
-        .iter()
-        .filter(|finding| finding.impact.awaits_node)
-        .any(|finding| finding.workload == *workload || finding.dependents.contains(workload))
-}
-
-/// Returns the forecast downtime, or `None` if it does not end. A dependent is expected to be down as long as the
-/// workloads that it needs.
-fn forecast_outage(plan: &DrainPlan, workload: &WorkloadId) -> Option<Estimate> {
-    let needed = plan
-        .forecast
-        .findings
-        .iter()
-        .filter(|finding| finding.dependents.contains(workload))
-        .map(|finding| &finding.workload);
-
-    let outages: Vec<Estimate> = needed
-        .chain([workload])
-        .filter_map(|id| plan.downtime.get(id).copied())
-        .collect::<Option<_>>()?;
-    Some(Estimate {
-        expected: outages.iter().map(|outage| outage.likely()).max(),
-        limit: outages.iter().map(|outage| outage.limit).max().unwrap_or(0),
-    })
 }

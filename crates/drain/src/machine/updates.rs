@@ -4,17 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
+use super::cache::Cache;
+use super::proofs::{NodeUpdate, Proofs};
+use super::replacements::Replacements;
 use crate::proposal::Proposal;
 use crate::residents::Residents;
 
 #[derive(Default)]
 pub(super) struct Updates {
+    /// The nodes whose command has started, in this attempt or an earlier one.
+    started: BTreeSet<String>,
     /// The nodes that are back from their maintenance, in this attempt or an earlier one.
     maintained: BTreeMap<String, Residents>,
     /// Since when one of those is not healthy.
     unhealthy_since: Option<Timestamp>,
     /// Those that this attempt has cordoned, because they did not become healthy.
     broken: BTreeSet<String>,
+    proofs: Proofs,
+    /// The run moves a pod back to a node without the update.
+    has_rescue: bool,
 }
 
 impl Updates {
@@ -31,7 +39,57 @@ impl Updates {
         for (name, record) in records {
             updates.watch(name, record.residents.clone().unwrap_or_default());
         }
+        for (name, record) in proposal.unfinished() {
+            if record.has_started_command() {
+                updates.start(name);
+            }
+        }
         updates
+    }
+
+    pub(super) fn start(&mut self, node: &str) {
+        self.started.insert(node.to_owned());
+    }
+
+    /// `is_successor` means that the node has joined since the command deleted another one.
+    pub(super) fn of(&self, node: &str, is_successor: bool) -> NodeUpdate {
+        if is_successor || self.maintained.contains_key(node) {
+            NodeUpdate::Complete
+        } else if self.started.contains(node) {
+            NodeUpdate::Started
+        } else {
+            NodeUpdate::None
+        }
+    }
+
+    /// `now` is the API server's time.
+    pub(super) fn update_proofs(
+        &mut self,
+        cache: &Cache,
+        replacements: &Replacements,
+        is_successor: impl Fn(&str) -> bool,
+        now: Timestamp,
+    ) {
+        let mut proofs = std::mem::take(&mut self.proofs);
+        proofs.update(
+            cache,
+            replacements,
+            |node| self.of(node, is_successor(node)),
+            now,
+        );
+        self.proofs = proofs;
+    }
+
+    pub(super) fn proofs(&self) -> &Proofs {
+        &self.proofs
+    }
+
+    pub(super) fn note_rescue(&mut self) {
+        self.has_rescue = true;
+    }
+
+    pub(super) fn has_rescue(&self) -> bool {
+        self.has_rescue
     }
 
     /// Starts to check a node that is back from its maintenance.

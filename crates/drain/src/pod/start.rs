@@ -1,7 +1,7 @@
 //! What a pod's status shows about the node's ability to run it.
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::PodStatus;
+use k8s_openapi::api::core::v1::{ContainerState, PodStatus};
 
 /// A pod without a readiness probe is ready between its crashes. A container that runs for this long has started.
 const SETTLING: SignedDuration = SignedDuration::from_secs(10);
@@ -24,6 +24,8 @@ const UNTRIED: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 pub(crate) struct Start {
     /// The status is the same while the kubelet mounts the volumes, creates the sandbox or pulls the first image.
     pub(crate) may_lack_sandbox: bool,
+    /// A container has run, so the pod can have written data.
+    pub(crate) has_started: bool,
     pub(super) has_crashed: bool,
     /// When a container last started.
     started_at: Option<Timestamp>,
@@ -36,6 +38,7 @@ impl Start {
         });
         let mut start = Self {
             may_lack_sandbox: !has_sandbox,
+            has_started: false,
             has_crashed: false,
             started_at,
         };
@@ -52,6 +55,11 @@ impl Start {
                 .and_then(|state| state.waiting.as_ref()?.reason.as_deref())
                 .unwrap_or_default();
             start.may_lack_sandbox &= UNTRIED.contains(&reason);
+            start.has_started |= container
+                .state
+                .iter()
+                .chain(&container.last_state)
+                .any(has_run);
             start.has_crashed |=
                 CRASHES.contains(&reason) || container.restart_count > TOLERATED_RESTARTS;
         }
@@ -62,4 +70,12 @@ impl Start {
         self.started_at
             .is_none_or(|at| now.duration_since(at) >= SETTLING)
     }
+}
+
+/// A container also ends without a start if its pod is rejected, or if containerd cannot start its process (`StartError`).
+fn has_run(state: &ContainerState) -> bool {
+    let has_ended = state.terminated.as_ref().is_some_and(|ended| {
+        ended.started_at.is_some() && ended.reason.as_deref() != Some("StartError")
+    });
+    state.running.is_some() || has_ended
 }

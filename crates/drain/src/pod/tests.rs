@@ -38,3 +38,23 @@ fn server_of_an_operator_is_not_awaited_as_a_job() {
         assert_eq!(Pod::try_from(pod).unwrap().runs_job(), runs_job, "{kind}");
     }
 }
+
+#[test]
+fn pod_has_succeeded_only_when_all_its_containers_have() {
+    let exited = json!({"name": "a", "state": {"terminated": {"exitCode": 0}}});
+    let running = json!({"name": "b", "state": {"running": {}}});
+    for (statuses, has_succeeded) in [
+        (json!([exited, exited]), true),
+        (json!([exited, running]), false),
+        (json!([]), false),
+    ] {
+        let pod = json!({"metadata": {"namespace": "shop", "name": "a-1", "uid": "a-1"},
+            "spec": {"restartPolicy": "Never", "containers": [{"name": "a"}, {"name": "b"}]},
+            "status": {"phase": "Running", "containerStatuses": statuses}});
+        assert_eq!(
+            Pod::try_from(pod).unwrap().has_succeeded,
+            has_succeeded,
+            "{statuses}"
+        );
+    }
+}

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use belay_core::labels::{HOSTNAME, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMapEnvSource, Container, EnvFromSource, Pod, PodAffinity,
-    PodAffinityTerm, PodSecurityContext, PodSpec, PodTemplateSpec, ResourceRequirements,
-    SeccompProfile, SecurityContext, Toleration, WeightedPodAffinityTerm,
+    Affinity, ConfigMapEnvSource, Container, EnvFromSource, Pod, PodAffinity, PodAffinityTerm,
+    PodSpec, PodTemplateSpec, ResourceRequirements, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -22,10 +21,7 @@ const ISTIO_LABEL: &str = "sidecar.istio.io/inject";
 const LINKERD_ANNOTATION: &str = "linkerd.io/inject";
 
 /// After this time, the kubelet fails the pod of a crashed run, which frees its quota.
-const LIFETIME_SECONDS: i64 = 30 * 60;
-
-/// The image of a test pod. No registry has it, because `.invalid` is reserved (RFC 2606).
-const ABSENT_IMAGE: &str = "belay.invalid/test-pod:1";
+pub(crate) const LIFETIME_SECONDS: i64 = 30 * 60;
 
 /// The objects that show what a pod's replacement will be.
 #[derive(Clone, Debug)]
@@ -86,41 +82,6 @@ pub(crate) fn build(original: &Original, settings: &Settings<'_>) -> Option<Pod>
     Some(inert_pod(source, &pulled, attraction(original), settings))
 }
 
-/// Returns a pod that gets a sandbox on a healthy node, and then waits for an image that the kubelet must not pull.
-///
-/// It tolerates every taint, and meets the Pod Security level `restricted`.
-pub(crate) fn test_pod(settings: &Settings<'_>) -> Pod {
-    let container = Container {
-        image: Some(ABSENT_IMAGE.to_owned()),
-        image_pull_policy: Some("Never".to_owned()),
-        security_context: Some(SecurityContext {
-            allow_privilege_escalation: Some(false),
-            capabilities: Some(Capabilities {
-                drop: Some(vec!["ALL".to_owned()]),
-                add: None,
-            }),
-            ..SecurityContext::default()
-        }),
-        ..Container::default()
-    };
-    let source = PodSpec {
-        tolerations: Some(vec![Toleration {
-            operator: Some("Exists".to_owned()),
-            ..Toleration::default()
-        }]),
-        security_context: Some(PodSecurityContext {
-            run_as_non_root: Some(true),
-            seccomp_profile: Some(SeccompProfile {
-                type_: "RuntimeDefault".to_owned(),
-                localhost_profile: None,
-            }),
-            ..PodSecurityContext::default()
-        }),
-        ..PodSpec::default()
-    };
-    inert_pod(&source, &[&container], None, settings)
-}
-
 /// Returns a pod of the template for a dry run. It has no requests, which a quota could reject. It has no volumes,
 /// because a StatefulSet's template lacks those of its claims.
 pub(crate) fn trial(name: &str, template: &PodTemplateSpec) -> Pod {
@@ -154,6 +115,24 @@ fn inert_pod(
     affinity: Option<Affinity>,
     settings: &Settings<'_>,
 ) -> Pod {
+    let (_, name) = settings.name.split_once('/').unwrap_or_default();
+    let spec = PodSpec {
+        containers: inert_containers(containers, name),
+        affinity,
+        service_account_name: source.service_account_name.clone(),
+        image_pull_secrets: source.image_pull_secrets.clone(),
+        tolerations: source.tolerations.clone(),
+        runtime_class_name: source.runtime_class_name.clone(),
+        security_context: source.security_context.clone(),
+        host_users: source.host_users,
+        os: source.os.clone(),
+        ..PodSpec::default()
+    };
+    own_pod(spec, settings)
+}
+
+/// Adds what all pods of a run have in common.
+pub(crate) fn own_pod(spec: PodSpec, settings: &Settings<'_>) -> Pod {
     let (namespace, name) = settings.name.split_once('/').unwrap_or_default();
     let metadata = ObjectMeta {
         name: Some(name.to_owned()),
@@ -166,22 +145,13 @@ fn inert_pod(
         ..ObjectMeta::default()
     };
     let spec = PodSpec {
-        containers: inert_containers(containers, name),
         node_name: Some(settings.node.to_owned()),
-        affinity,
         active_deadline_seconds: Some(LIFETIME_SECONDS),
         termination_grace_period_seconds: Some(0),
         restart_policy: Some("Never".to_owned()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
-        service_account_name: source.service_account_name.clone(),
-        image_pull_secrets: source.image_pull_secrets.clone(),
-        tolerations: source.tolerations.clone(),
-        runtime_class_name: source.runtime_class_name.clone(),
-        security_context: source.security_context.clone(),
-        host_users: source.host_users,
-        os: source.os.clone(),
-        ..PodSpec::default()
+        ..spec
     };
 
     Pod {
@@ -235,7 +205,7 @@ fn inert_containers(containers: &[&Container], absent: &str) -> Vec<Container> {
 }
 
 /// A quota requires explicit values, and a LimitRange would add its defaults. With 0, the pod competes with no replacement.
-fn no_resources() -> ResourceRequirements {
+pub(crate) fn no_resources() -> ResourceRequirements {
     let zero = |name: &str| (name.to_owned(), Quantity("0".to_owned()));
     ResourceRequirements {
         requests: Some(["cpu", "memory", "ephemeral-storage"].map(zero).into()),

@@ -30,7 +30,7 @@ impl Proposal {
         });
         reporter.document(EventKind::Forecast, &fields, self);
 
-        for warning in &plan.warnings {
+        for warning in plan.warnings.iter().chain(&self.test_denial) {
             reporter.emit(&Event::new(EventKind::Warning, None).with(warning));
         }
         for job in self.awaited_jobs() {
@@ -171,6 +171,9 @@ impl Proposal {
         prompt::write_jobs(page, &awaited_jobs);
         for sentence in self.describe_overrides() {
             page.paragraph(0, &sentence);
+        }
+        if let Some(denial) = &self.test_denial {
+            page.paragraph(0, &format!("{denial}."));
         }
 
         let strictest = AcceptFlags {

@@ -7,13 +7,17 @@ use belay_cluster::clock::Clock;
 use belay_cluster::watch::discovery::Documents;
 use belay_forecast::{WorkloadId, duration};
 use belay_inspect::input::progress::ProgressLine;
+use belay_inspect::pre_pull_pod::NAME_PREFIX;
 use kube::Client;
 use tokio::time::Instant;
 
 use super::{Mode, Proposal};
 use crate::command::Locks;
 use crate::event::{Event, EventKind};
+use crate::node_test::{self, TestPart};
 use crate::options::Options;
+use crate::pre_pull::manifest::Settings;
+use crate::protocol::PrePullRequest;
 use crate::reporter::Reporter;
 use crate::{api, claim, command, live_runs, permissions, planning};
 
@@ -46,7 +50,41 @@ impl Proposal {
         let mut proposal = Box::pin(Self::read(client, options)).await?;
         proposal.defer_transient_findings(mode);
         proposal.plan.warnings.extend(command_warnings);
+        proposal.test_denial = Box::pin(proposal.try_test_pod(client)).await;
         Ok(proposal)
+    }
+
+    /// Creates the first test pod as a dry run. Returns what its rejection means.
+    async fn try_test_pod(&self, client: &Client) -> Option<String> {
+        let options = &self.options;
+        if options.exec.is_none() || options.query.skips_pre_pulls {
+            return None;
+        }
+
+        let node = self.nodes.get(self.plan.nodes.first()?)?;
+        let name = format!("{}/{NAME_PREFIX}dry-run", options.test_namespace);
+        let settings = Settings {
+            name: &name,
+            run: "dry-run",
+            node: node.name(),
+        };
+        let manifest = node_test::manifest(
+            &settings,
+            &options.test_image,
+            node.labels(),
+            &TestPart::all(),
+        );
+        let request = PrePullRequest::Create {
+            manifest: Box::new(manifest),
+            is_dry_run: true,
+        };
+        let failure = api::pre_pulls::perform(client, &name, request)
+            .await
+            .err()?;
+        Some(format!(
+            "Belay cannot test the nodes, so a bad update can reach all of them: {}. Check --test-image and --test-namespace",
+            failure.first_line()
+        ))
     }
 
     /// Proposes a run for the cluster's current state.

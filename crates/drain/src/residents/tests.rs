@@ -153,7 +153,10 @@ fn daemon_set_belongs_on_a_node_that_it_selects_and_tolerates() {
         )
         .unwrap();
         assert_eq!(
-            belongs_on(&serde_json::from_value(template.clone()).unwrap(), &node),
+            belongs_on(
+                &serde_json::from_value(template.clone()).unwrap(),
+                &node.profile()
+            ),
             belongs,
             "{template} {taint:?}"
         );

@@ -56,6 +56,13 @@ pub(super) fn needless_stop(scenario: &Scenario, report: &Report) -> Option<usiz
         return None;
     }
 
+    // The scheduler can put all replicas on one node, and only a handover then keeps one of them.
+    let lacks_handover = |workload: &Workload| workload.strategy == Strategy::Recreate;
+    let has_gathered = report.trace.find("would take all replicas").is_some();
+    if has_gathered && scenario.workloads.iter().any(lacks_handover) {
+        return None;
+    }
+
     let exit_codes = &report.exit_codes;
     if has_only_passing_trouble(scenario) {
         return (exit_codes[0] != 0).then_some(0);

@@ -13,6 +13,7 @@ mod other_run;
 mod pod;
 mod pulls;
 mod scheduler;
+mod test_pod;
 mod watches;
 mod workloads;
 
@@ -28,7 +29,7 @@ pub(super) use self::app::App;
 pub(super) use self::node::ModelNode;
 pub(super) use self::operator::{PRIMARY, UNHEALTHY};
 use self::other_run::OtherRun;
-pub(super) use self::pod::{ModelPod, Obstacle};
+pub(super) use self::pod::ModelPod;
 use self::pulls::Images;
 pub(super) use self::watches::VOLUME_DETACHMENT;
 use super::scenario::{Name, Scenario, Seconds};

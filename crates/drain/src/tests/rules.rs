@@ -23,9 +23,10 @@ use serde_json::Value;
 
 use self::outcomes::Outcomes;
 use self::overrides::ClosedBudgets;
+use super::defect::Defect;
 use super::flags::Flags;
 use super::model::{Model, ModelNode, ModelPod};
-use super::scenario::{Defect, Maintenance, Name, Seconds};
+use super::scenario::{Maintenance, Name, Seconds};
 use super::workload::Workload;
 use crate::event::{Event, EventKind};
 use crate::node::PROGRESS_ANNOTATION;
@@ -52,15 +53,15 @@ struct Update {
     awaited_agents: BTreeSet<Name>,
     /// The kubelet has run since the command started.
     has_kubelet: bool,
-    /// Since when the node is Ready, with a new boot ID or a renewed Lease.
+    /// Since when the node is Ready, with a new boot ID or a renewed Lease, while a pinned pod is down.
     back_since: Option<Seconds>,
     was_uncordoned: bool,
     is_finished: bool,
     /// Since when the node or one of its agents is not Ready, or the node has a failing condition.
     unhealthy_since: Option<Seconds>,
-    /// The condition that the node had before the command.
+    /// The defect that the node had before the command.
     old_defect: Option<Defect>,
-    /// Since when each pod's status has shown that the node is broken, by name.
+    /// Since when each workload has had a moved pod that cannot start on the node.
     failing_since: BTreeMap<String, Seconds>,
 }
 
@@ -141,8 +142,12 @@ pub(super) struct Referee {
     outcomes: Outcomes,
     /// When the latest node was finished.
     pub(super) last_finish_at: Seconds,
-    /// The defect of each node that a command has caused and that Belay can detect without a workload, and its end.
+    /// The defect of each node that a command has caused and that Belay can detect before a pod moves there, and its end.
     bad_updates: BTreeMap<String, (Defect, Seconds)>,
+    /// A fault can have kept a test from passing before the maintenance.
+    has_test_trouble: bool,
+    /// The workloads that have been available on an updated node.
+    proven: BTreeSet<Name>,
 }
 
 /// Keeps the time since which a condition has been true.
@@ -344,20 +349,24 @@ impl Referee {
         if pod.deleted_at.is_some() {
             return Ok(());
         }
+        // Belay evicts a pod that does not start on an updated node.
+        let is_rescue = self.is_updated(&pod.node) && !pod.is_serving();
         ensure!(
-            !self.flags.until || self.attempt.cleared.contains(&pod.node),
+            !self.flags.until || is_rescue || self.attempt.cleared.contains(&pod.node),
             "{} is evicted before --until has succeeded for its node",
             pod.name
         );
         if self.outcomes.depends_on(pod, model) {
             let action = format!("the outage of {} starts", pod.workload.name);
             self.check_updates_are_healthy(&action, model)?;
+            self.check_moved_pods_work(&action, model)?;
             self.check_image_is_available(pod, model)?;
         }
         if pod.workload.is_pinned && self.flags.exec.is_some() && is_known_to_serve(pod, model.now)
         {
             let action = format!("the pinned pod {} leaves", pod.name);
             self.check_updates_are_healthy(&action, model)?;
+            self.check_moved_pods_work(&action, model)?;
             self.check_traffic_has_left(&pod.node, &action, model)?;
             self.check_command_can_follow(pod, model)?;
         }
@@ -369,6 +378,8 @@ impl Referee {
     fn check_command(&mut self, name: &str, model: &Model) -> anyhow::Result<()> {
         let action = format!("the command for {name} starts");
         self.check_updates_are_healthy(&action, model)?;
+        self.check_moved_pods_work(&action, model)?;
+        self.check_own_pods_work(name, model)?;
         self.check_traffic_has_left(name, &action, model)?;
         self.check_bad_update_is_contained(name, model)?;
         self.check_command_is_due(name, model)?;

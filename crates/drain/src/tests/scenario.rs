@@ -1,5 +1,6 @@
 //! The input of a simulation: a cluster, a command line, and what happens during the run.
 
+use super::defect::Defect;
 use super::flags::Flags;
 use super::workload::Workload;
 
@@ -72,44 +73,6 @@ impl Maintenance {
             Self::RestartKubelet => 8,
             Self::DeleteNode { .. } => 5,
         }
-    }
-}
-
-/// How a node that is Ready can be broken. Its agents are not affected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Defect {
-    /// The node has the condition `NetworkUnavailable`, and no new pod gets a sandbox.
-    NoNetwork,
-    /// The node has the condition `DiskPressure`, and its kubelet rejects a pod that bypasses the scheduler.
-    DiskPressure,
-    /// No new pod gets a sandbox, and the Node does not show that.
-    NoSandbox,
-    /// Each new container crashes.
-    Crashes,
-}
-
-impl Defect {
-    pub(super) const ALL: [Self; 4] = [
-        Self::NoNetwork,
-        Self::DiskPressure,
-        Self::NoSandbox,
-        Self::Crashes,
-    ];
-
-    /// Returns the Node's condition, and the taint that Kubernetes derives from it.
-    pub(super) fn condition(self) -> Option<(&'static str, &'static str)> {
-        match self {
-            Self::NoNetwork => Some((
-                "NetworkUnavailable",
-                "node.kubernetes.io/network-unavailable",
-            )),
-            Self::DiskPressure => Some(("DiskPressure", "node.kubernetes.io/disk-pressure")),
-            Self::NoSandbox | Self::Crashes => None,
-        }
-    }
-
-    pub(super) fn prevents_sandboxes(self) -> bool {
-        matches!(self, Self::NoNetwork | Self::NoSandbox)
     }
 }
 

@@ -80,8 +80,8 @@ const SITUATIONS: &[Situation] = &[
         lines: &["NodeFinished", "Ready=False", r#""unhealthy":["n"#],
     },
     Situation {
-        name: "an agent fails after the uncordon",
-        lines: &["fault: BreakAgents", "Uncordoned", "exit with 5*agent"],
+        name: "an agent does not return",
+        lines: &["fault: BreakAgents", "exit with 5*agent"],
     },
     Situation {
         name: "an update breaks the network",
@@ -91,12 +91,20 @@ const SITUATIONS: &[Situation] = &[
         ],
     },
     Situation {
-        name: "a test pod gets no sandbox",
-        lines: &["BreakUpdate", "exit with 5*belay-pre-pull*sandbox"],
+        name: "a node fails its test",
+        lines: &["BreakUpdate", "exit with 5*fails these parts of its test"],
     },
     Situation {
-        name: "a replacement crashes on a finished node",
-        lines: &["BreakUpdate", "exit with 5*keeps crashing"],
+        name: "a pod no longer fits its node",
+        lines: &["BreakUpdate", "exit with 5*no longer fits"],
+    },
+    Situation {
+        name: "a pod returns to a node without the update",
+        lines: &["much longer", "exit with 5*does not start on updated node"],
+    },
+    Situation {
+        name: "a moved pod does not work on an updated node",
+        lines: &["BreakUpdate", "exit with 5*not available on updated node"],
     },
     Situation {
         name: "a broken node is repaired",

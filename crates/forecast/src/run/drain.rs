@@ -608,7 +608,9 @@ impl Run<'_> {
         match afterward {
             Afterward::Cordoned => {}
             Afterward::Returns => {
-                self.state.uncordon(node);
+                if !self.inventory.kept_cordons.contains(&self.node_name(node)) {
+                    self.state.uncordon(node);
+                }
                 self.restart_node_pods(node);
             }
             Afterward::Deleted => {

@@ -141,6 +141,12 @@ impl DrainModel {
         &self.targets
     }
 
+    /// Returns the names of the nodes that are cordoned in the input.
+    pub fn cordoned_nodes(&self) -> impl Iterator<Item = &str> {
+        let nodes = self.initial.cordoned.iter();
+        nodes.map(|node| self.cluster.node_name(node))
+    }
+
     /// Returns the number of nodes, including surge nodes.
     pub fn node_count(&self) -> usize {
         self.cluster.nodes.len()

@@ -279,6 +279,13 @@ impl<'a> DrainState<'a> {
             .collect()
     }
 
+    /// Returns why each pod does not fit a node that has only the earlier of these pods. Compares the node's labels, taints
+    /// and allocatable resources, and ignores its cordon.
+    pub fn misfits(&self, node: NodeIndex, pods: &[PodIndex]) -> Vec<Option<String>> {
+        let ids: Vec<_> = pods.iter().map(|pod| pod.id()).collect();
+        self.placer.misfits(node.id(), &ids)
+    }
+
     /// Returns whether an autoscaler adds nodes for pods that fit nowhere.
     pub fn scales_up(&self) -> bool {
         self.scale_up

@@ -7,9 +7,11 @@
 //! - `choice` picks the node for a replacement, and `occupancy` binds and removes pods.
 //! - `preemption` finds victims for a replacement that fits nowhere, and `refusal` explains why it does not fit.
 //! - `anchors` finds the pods that a pod's affinity depends on, and `restarts` picks the nodes for pre-pulls.
+//! - `misfits` checks whether pods fit one node if it is empty.
 
 mod anchors;
 mod choice;
+mod misfits;
 mod occupancy;
 mod preemption;
 mod refusal;

@@ -11,9 +11,13 @@ use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::{Freshness, Subject};
 use crate::pod::Pod;
 use crate::protocol::{CommandFlag, CommandStatus, Reply, Request};
+use crate::start_events::StartEvents;
 
 /// How old the list of nodes can be when a decision depends on it.
 const NODES_MAX_AGE: SignedDuration = SignedDuration::from_secs(2);
+
+/// How long a pod can be starting before its Events are read, and how often they are read then.
+const START_EVENTS_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
 impl Context<'_> {
     /// Returns a reply that is fresh enough. A transient failure becomes a wait, and any other failure a stop.
@@ -33,13 +37,14 @@ impl Context<'_> {
     }
 
     /// Lists the nodes repeatedly while that alone shows when the connection returns, or another run's node is finished.
-    pub(in crate::machine) fn poll_nodes(&mut self) {
+    /// The message of a timeout also needs their current state.
+    pub(in crate::machine) fn poll_nodes(&mut self, is_near_timeout: bool) {
         let has_other_run = self
             .observed
             .nodes
             .iter()
             .any(|node| self.observed.claimant.is_taken(node));
-        if self.observed.is_disconnected || has_other_run {
+        if self.observed.is_disconnected || has_other_run || is_near_timeout {
             let freshness = Freshness::Polled(self.run.started_at, RENEWAL_INTERVAL);
             // Whoever needs the nodes reports a failure.
             let _ = self.read(Request::ListNodes, freshness);
@@ -72,6 +77,19 @@ impl Context<'_> {
             .filter(|pod| pod.pull.is_none())
             .cloned()
             .collect())
+    }
+
+    /// Returns what the Events show about a pod's start. Pauses while that start can still be a usual one.
+    pub(in crate::machine) fn start_events(&mut self, pod: &Pod) -> Flow<StartEvents> {
+        if pod.time_on_node(self.server_time()) < START_EVENTS_INTERVAL {
+            return Err(Pause::Pending);
+        }
+
+        let freshness = Freshness::Polled(self.run.started_at, START_EVENTS_INTERVAL);
+        match &*self.read(Request::GetStartEvents(pod.view.object()), freshness)? {
+            Reply::StartEvents(events) => Ok(events.clone()),
+            _ => Err(Pause::wrong_reply()),
+        }
     }
 
     /// Returns the names of the pods' PersistentVolumes.

@@ -33,14 +33,15 @@ pub(super) fn check_overdue_replacements(cx: &mut Context<'_>) -> Flow {
     let overdue = cx.run.replacements.awaited.iter().find_map(|awaited| {
         let (node, waited) = awaited.finished.as_ref()?;
         let is_overdue = cx.has_expired(*waited);
-        is_overdue.then(|| (format!("node {node}"), awaited.wait.to_string()))
+        is_overdue.then(|| (format!("node {node}"), [awaited.wait.clone()]))
     });
-    let Some((subject, cause)) = overdue else {
+    let Some((subject, waits)) = overdue else {
         return Ok(());
     };
 
-    let stop = health::stop_for_defects(cx, &subject)
-        .unwrap_or_else(|| Stop::TimedOut(cx.timeout.message(&subject, &cause)));
+    let stop = health::stop_for_defects(cx, &subject, &waits).unwrap_or_else(|| {
+        Stop::TimedOut(cx.timeout.message(&subject, &cx.describe_waits(&waits)))
+    });
     Err(Pause::Stop(stop))
 }
 

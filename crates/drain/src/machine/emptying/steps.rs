@@ -12,6 +12,7 @@ use crate::event::WaitMessage;
 use crate::machine::context::Context;
 use crate::machine::departures::PodDecision;
 use crate::machine::health;
+use crate::machine::overdue;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::peers;
 use crate::progress::Record;
@@ -59,7 +60,8 @@ impl Emptying {
         })?);
         let causes_outage = |decision: &PodDecision| decision.causes_outage;
         waits.extend(hold(&mut grouped.due, causes_outage, || {
-            health::await_healthy(cx)
+            overdue::await_none(cx)?;
+            health::await_proof(cx)
         })?);
         waits.extend(self.evict(cx, record, &grouped.due)?);
         waits.extend(grouped.queued);

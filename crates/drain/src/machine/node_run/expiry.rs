@@ -16,7 +16,8 @@ impl NodeRun {
         let is_aborted = cx.observed.signal == Some(Signal::Abort);
         if let Phase::Withdrawing { .. } = self.phase {
             let must_end = is_aborted || cx.must_give_up(elapsed);
-            return must_end.then(|| self.fail(cx, Stop::Failed(self.timer.cause())));
+            return must_end
+                .then(|| self.fail(cx, Stop::Failed(cx.describe_waits(&self.timer.waits))));
         }
 
         // These phases only complete a write, which a withdrawal would wait for too.
@@ -47,7 +48,8 @@ impl NodeRun {
 
     /// Stops the run, unless the flags let the drain continue, or skip its node. No flag hides a bad update.
     fn expire_drain(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
-        if let Some(stop) = health::stop_for_defects(cx, &format!("node {}", self.name)) {
+        let subject = format!("node {}", self.name);
+        if let Some(stop) = health::stop_for_defects(cx, &subject, &self.timer.waits) {
             return Some(self.fail(cx, stop));
         }
         if self.emptying.abandon_accepted_recoveries(cx) {
@@ -71,7 +73,9 @@ impl NodeRun {
 
     fn describe_timeout(&self, cx: &Context<'_>, advice: Option<String>) -> String {
         let subject = format!("node {}", self.name);
-        let message = cx.timeout.message(&subject, &self.timer.cause());
+        let message = cx
+            .timeout
+            .message(&subject, &cx.describe_waits(&self.timer.waits));
         match advice {
             Some(advice) => format!("{message}. {advice}"),
             None => message,

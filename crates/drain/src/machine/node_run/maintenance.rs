@@ -8,9 +8,11 @@ use crate::machine::context::Context;
 use crate::machine::health;
 use crate::machine::node_return::POLL_INTERVAL;
 use crate::machine::pause::{Flow, Pause};
+use crate::machine::pre_pulls::passed_parts;
 use crate::machine::requests::{Freshness, Subject};
 use crate::node::Node;
-use crate::progress::Step;
+use crate::node_test::TestPart;
+use crate::progress::{EarlierState, Step};
 use crate::protocol::{CommandFlag, Request};
 
 impl NodeRun {
@@ -35,7 +37,12 @@ impl NodeRun {
             && let Some(node) = cx.observed.nodes.get(&self.name)
         {
             residents.note_conditions(node);
+            self.record.before.profile = Some(node.profile());
         }
+        self.record
+            .before
+            .tests
+            .extend(passed_parts(cx, &self.name));
         cx.save(&self.name, &self.record)?;
 
         // The command can delete the Node with its record, so the series must also be stored on its holder.
@@ -58,6 +65,7 @@ impl NodeRun {
         };
         cx.emit(EventKind::ExecStarted, &self.name);
         cx.outbox.requests.send(request, cx.now);
+        cx.updates.start(&self.name);
         self.execution = Execution::Current;
         Ok(Phase::Executing)
     }
@@ -119,24 +127,25 @@ impl NodeRun {
         }
     }
 
-    /// Uncordons the node as soon as its kubelet is back. It does not wait for the agents, because the pinned pods are
-    /// down until the uncordon. A node that an earlier attempt has found broken must be healthy first.
     pub(super) fn await_kubelet(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         let residents = self.record.residents.get_or_insert_default();
         self.node_return
             .await_kubelet(cx, &self.name, residents, self.timer.since)?;
 
         if self.record.keeps_cordon {
-            let message = "another client cordoned the node during the run, so it remains cordoned";
+            let message = "another client has cordoned the node, so it remains cordoned";
             cx.warn(&self.name, message.to_owned());
-        } else if !self.record.cordoned_as_broken {
-            self.set_cordon(cx, false);
         }
         Ok(Phase::Verifying)
     }
 
-    /// Waits until the node has its agents, a good status, and a sandbox for its test pod.
+    /// Waits until the node does what it did before, and only then lets it get pods.
     pub(super) fn await_health(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        // A node that an earlier attempt has found broken must be healthy first.
+        if self.is_cordoned && !self.record.cordoned_as_broken && has_pod_without_node(cx) {
+            self.set_cordon(cx, false);
+        }
+
         cx.marks(&self.name).await_written()?;
         self.await_residents(cx)?;
         if cx.observed.nodes.is_deleted(&self.name) {
@@ -146,9 +155,11 @@ impl NodeRun {
         let freshness = Freshness::Polled(self.timer.since, POLL_INTERVAL);
         cx.read(Request::GetNode(self.name.clone()), freshness)?;
         health::await_node(cx, &self.name)?;
-        self.test.await_sandbox(cx, &self.name)?;
+        self.fit.await_fit(cx, &self.name, &self.record.before)?;
+        self.test
+            .await_pass(cx, &self.name, &self.record.before.tests)?;
 
-        if self.record.cordoned_as_broken {
+        if self.is_cordoned || self.record.cordoned_as_broken {
             self.record.cordoned_as_broken = false;
             self.store_record(cx);
             self.set_cordon(cx, false);
@@ -167,8 +178,9 @@ impl NodeRun {
         if cx.elapsed(self.node_return.ready_at) >= STALL_WAIT {
             cx.updates.watch(&self.name, residents.clone());
         }
+        let before = self.record.before.profile.as_ref();
         self.node_return
-            .await_residents(cx, &self.name, residents, self.timer.since)?;
+            .await_residents(cx, &self.name, residents, before, self.timer.since)?;
 
         residents.retain_agents();
         cx.updates.watch(&self.name, residents.clone());
@@ -187,13 +199,18 @@ impl NodeRun {
                 cx.run.summary.not_rebooted.push(self.name.clone());
             }
             Some(_) => {}
-            // A later attempt must not maintain the node that replaces this one.
             None => {
-                cx.run.series.replaced_after =
-                    cx.run.series.replaced_after.or(cx.proposal.newest_node)
+                // A later attempt must not maintain the node that replaces this one.
+                let series = &mut cx.run.series;
+                series.replaced_after = series.replaced_after.or(cx.proposal.newest_node);
+                let cause = "--exec deleted the Node";
+                cx.run
+                    .summary
+                    .note_untested(&self.name, TestPart::all(), cause);
             }
         }
 
+        self.record.before = EarlierState::default();
         self.record.step = Step::Finished;
         self.record.stranded.clear();
         self.record.cordoned_as_broken = false;
@@ -224,4 +241,13 @@ impl NodeRun {
             self.set_cordon(cx, true);
         }
     }
+}
+
+/// Returns whether a workload is down, or lacks its majority, while one of its pods finds no node.
+fn has_pod_without_node(cx: &Context<'_>) -> bool {
+    let outages = cx.run.outages.workloads.iter();
+    outages
+        .filter(|(_, outages)| outages.is_ongoing())
+        .flat_map(|(workload, _)| cx.observed.cache.active_pods(workload))
+        .any(|pod| pod.view.unschedulable)
 }

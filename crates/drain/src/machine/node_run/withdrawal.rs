@@ -79,10 +79,11 @@ impl NodeRun {
     }
 
     /// Starts to undo the node's drain, and uncordons the node if an evicted pod needs it. With `--exec`, the run also
-    /// reverts its own cordon to regain the capacity, but a stop keeps that of a drained node for the next attempt.
+    /// reverts its own cordon to regain the capacity, but a stop keeps that of a drained node for the next attempt. A
+    /// rescue needs the nodes without the update.
     pub(super) fn withdraw(&mut self, cx: &mut Context<'_>) -> Phase {
-        let keeps_cordon =
-            !cx.has_exec() || (cx.run.stop.is_some() && self.phase != Phase::AwaitingJobs);
+        let is_plain_stop = cx.run.stop.is_some() && !cx.updates.has_rescue();
+        let keeps_cordon = !cx.has_exec() || (is_plain_stop && self.phase != Phase::AwaitingJobs);
         if self.strands_pods(cx) || (!keeps_cordon && self.can_revert_cordon(cx)) {
             self.set_cordon(cx, false);
             self.record_outages(cx);
@@ -239,7 +240,7 @@ impl NodeRun {
         }
     }
 
-    fn leave_remaining_pods(&self, cx: &mut Context<'_>) {
+    fn leave_remaining_pods(&mut self, cx: &mut Context<'_>) {
         self.emptying.cancel(cx);
         cx.finish_node(&self.name);
     }

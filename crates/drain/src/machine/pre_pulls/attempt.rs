@@ -3,16 +3,18 @@
 use belay_core::wording::list_at_most;
 use belay_decide::view::STALL_WAIT;
 use belay_forecast::PlannedPrePull;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::own_pod::{self, OwnPod, PodState};
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
-use crate::machine::sandboxes;
 use crate::pod::Pod;
 use crate::pre_pull::manifest::{self, Settings};
 use crate::pre_pull::status::{Pull, PullError};
 use crate::protocol::{PrePullRequest, Reply};
+
+/// A kubelet creates a sandbox within seconds, and tries again about every 15 seconds.
+const SANDBOX_WAIT: SignedDuration = SignedDuration::from_secs(40);
 
 /// What an attempt has found out in one step.
 pub(super) enum AttemptUpdate {
@@ -99,7 +101,7 @@ impl PullAttempt {
         match pod.advance(cx)? {
             PodState::Active(pod) => self.follow(cx, &pod),
             PodState::Rejected(cause) => Ok(AttemptUpdate::Ended(cause)),
-            PodState::RejectedByKubelet => Ok(AttemptUpdate::RejectedByKubelet),
+            PodState::RejectedByKubelet(_) => Ok(AttemptUpdate::RejectedByKubelet),
             PodState::Lost => Ok(AttemptUpdate::Lost),
         }
     }
@@ -134,7 +136,9 @@ impl PullAttempt {
 
         let target = &self.target;
         let Some((error, since)) = &self.error else {
-            if sandboxes::is_missing(cx, pod)? {
+            let is_late =
+                pod.start.may_lack_sandbox && pod.time_on_node(cx.server_time()) >= SANDBOX_WAIT;
+            if is_late && !cx.start_events(pod)?.has_sandbox {
                 return Ok(AttemptUpdate::Failing(format!(
                     "node {target} has started no pull"
                 )));
@@ -167,7 +171,7 @@ impl PullAttempt {
             image: error.image.clone(),
         };
         match own_pod::fetch(cx, &self.name, request, since)?.as_deref() {
-            Ok(Reply::Copies(nodes)) => Ok(nodes.clone()),
+            Ok(Reply::NodeNames(nodes)) => Ok(nodes.clone()),
             _ => Ok(Vec::new()),
         }
     }

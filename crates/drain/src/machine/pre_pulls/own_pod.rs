@@ -33,7 +33,7 @@ pub(super) enum PodState {
     /// Admission has rejected the pod, for this reason.
     Rejected(String),
     /// The kubelet has rejected the pod, for example under disk pressure.
-    RejectedByKubelet,
+    RejectedByKubelet(Rc<Pod>),
     /// Another client has deleted the pod, or its lifetime has ended.
     Lost,
 }
@@ -42,6 +42,8 @@ pub(super) struct OwnPod {
     /// `NAMESPACE/NAME`.
     name: String,
     manifest: Box<Manifest>,
+    /// No container may run, so some changes of admission are unsafe.
+    is_inert: bool,
     stage: Stage,
     /// When the stage started.
     since: Timestamp,
@@ -84,8 +86,16 @@ impl OwnPod {
         Self {
             name,
             manifest: Box::new(manifest),
+            is_inert: true,
             stage: Stage::DryRun,
             since: now,
+        }
+    }
+
+    pub(super) fn for_test(name: String, manifest: Manifest, now: Timestamp) -> Self {
+        Self {
+            is_inert: false,
+            ..Self::new(name, manifest, now)
         }
     }
 
@@ -112,7 +122,9 @@ impl OwnPod {
                 self.stage = Stage::Seen;
                 Ok(PodState::Active(Rc::clone(pod)))
             }
-            Some(pod) if pod.view.is_finished() && is_new => Ok(PodState::RejectedByKubelet),
+            Some(pod) if pod.view.is_finished() && is_new => {
+                Ok(PodState::RejectedByKubelet(Rc::clone(pod)))
+            }
             None if self.stage == Stage::Created && is_new => Err(Pause::Pending),
             _ => Ok(PodState::Lost),
         }
@@ -126,6 +138,7 @@ impl OwnPod {
             is_dry_run,
         };
         let objection = match fetch(cx, &self.name, request, self.since)?.as_deref() {
+            Ok(Reply::Admitted(_)) if !self.is_inert => None,
             Ok(Reply::Admitted(admitted)) => manifest::objection(&self.manifest, admitted),
             Ok(_) => return Err(Pause::wrong_reply()),
             // The response to an earlier request was lost.

@@ -1,73 +1,181 @@
-//! Checks with a short-lived pod that a node can create a sandbox after its maintenance.
+//! Tests a node before and after its maintenance. What has passed before on a similar node must pass afterward.
 
-use super::own_pod::{self, KUBELET_REJECTION, MAX_PODS, OwnPod, PodState};
+mod trial;
+
+use belay_core::wording::list_at_most;
+use jiff::{SignedDuration, Timestamp};
+
+use self::trial::{Trial, TrialState};
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
-use crate::pre_pull::manifest::{self, Settings};
-use crate::pre_pull::status::Pull;
+use crate::node::Node;
+use crate::node_test::{TestPart, TestParts};
 
+/// The pause before another pod replaces one that has ended.
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
+
+/// The test before the maintenance, which overlaps the drain.
 #[derive(Default)]
-pub(in crate::machine) struct NodeTest {
-    pod: Option<OwnPod>,
-    lost_pods: u32,
-    is_over: bool,
+pub(in crate::machine) struct EarlierTest {
+    trial: Trial,
+    stage: Stage,
 }
 
-impl NodeTest {
-    /// Waits until a test pod has a sandbox on the node. If the node cannot get one, only warns.
-    pub(in crate::machine) fn await_sandbox(&mut self, cx: &mut Context<'_>, node: &str) -> Flow {
-        if cx.options.query.skips_pre_pulls {
-            self.omit(cx, node, "--skip-pre-pull omits it");
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    First,
+    /// The first pod has ended early. A full node can have capacity once it is drained.
+    Postponed,
+    Second,
+    Ended,
+}
+
+/// Returns the parts that have passed on a node like this one, in any attempt of the run.
+pub(in crate::machine) fn passed_parts(cx: &Context<'_>, node: &str) -> TestParts {
+    let kind = cx.observed.nodes.get(node).map(Node::kind);
+    let passed = kind.and_then(|kind| cx.run.series.passed_tests.get(&kind));
+    passed.cloned().unwrap_or_default()
+}
+
+impl EarlierTest {
+    /// Advances the test without delaying the drain. [`Self::await_result`] reports what it waits for.
+    pub(in crate::machine) fn follow(&mut self, cx: &mut Context<'_>, node: &str) {
+        let _ = self.advance(cx, node);
+    }
+
+    /// Waits for the result, unless a similar node has one. Call it once the other pods have left.
+    pub(in crate::machine) fn await_result(&mut self, cx: &mut Context<'_>, node: &str) -> Flow {
+        if self.stage != Stage::Ended && !passed_parts(cx, node).is_empty() {
+            self.end(cx, node);
+        }
+        if self.stage == Stage::Postponed {
+            self.stage = Stage::Second;
+        }
+        self.advance(cx, node)
+    }
+
+    fn advance(&mut self, cx: &mut Context<'_>, node: &str) -> Flow {
+        let is_wanted = cx.has_exec() && !cx.options.query.skips_pre_pulls;
+        if !is_wanted || self.stage == Stage::Ended {
+            return Ok(());
+        }
+        if self.stage == Stage::Postponed {
+            return Err(Pause::Pending);
         }
 
-        while !self.is_over {
-            let pod = self.pod.get_or_insert_with(|| new_pod(cx, node));
-            match pod.advance(cx)? {
-                // The kubelet reports any other state only after it has created the sandbox.
-                PodState::Active(pod) if pod.pull.as_deref() == Some(&Pull::Unfinished) => {
-                    let message = format!("test pod {} has no sandbox yet", pod.name());
-                    return Err(Pause::waiting(message));
+        let all = TestPart::all();
+        if passed_parts(cx, node) != all {
+            match self.trial.advance(cx, node, &all)? {
+                TrialState::Running => {
+                    return Err(Pause::waiting("the node is tested before its maintenance"));
                 }
-                PodState::Active(_) => self.is_over = true,
-                PodState::Rejected(cause) => self.omit(cx, node, &cause),
-                PodState::RejectedByKubelet => self.omit(cx, node, KUBELET_REJECTION),
-                // That pod has had enough time for its sandbox, so its end is no reason to omit the test.
-                PodState::Lost if !pod.is_new(cx) => {}
-                PodState::Lost => {
-                    self.lost_pods += 1;
-                    if self.lost_pods == MAX_PODS {
-                        self.omit(cx, node, "another client keeps deleting it");
-                    }
+                TrialState::Interrupted if self.stage == Stage::First => {
+                    self.trial.delete_pod(cx);
+                    self.stage = Stage::Postponed;
+                    return Err(Pause::Pending);
                 }
+                TrialState::Passed | TrialState::Failing | TrialState::Interrupted => {}
             }
-            self.delete_pod(cx);
         }
+
+        self.end(cx, node);
+        self.warn_about_gaps(cx, node);
         Ok(())
     }
 
-    pub(in crate::machine) fn delete_pod(&mut self, cx: &mut Context<'_>) {
-        if let Some(pod) = self.pod.take() {
-            pod.delete(cx);
+    /// Deletes the pod, and keeps what has passed.
+    pub(in crate::machine) fn end(&mut self, cx: &mut Context<'_>, node: &str) {
+        self.stage = Stage::Ended;
+        self.trial.delete_pod(cx);
+        if let Some(node) = cx.observed.nodes.get(node)
+            && !self.trial.passed.is_empty()
+        {
+            let passed = cx.run.series.passed_tests.entry(node.kind()).or_default();
+            passed.extend(&self.trial.passed);
         }
     }
 
-    fn omit(&mut self, cx: &mut Context<'_>, node: &str, cause: &str) {
-        self.is_over = true;
-        if cx.own_pods.note_omitted_test() {
-            let message = format!(
-                "the node gets no test pod: {cause}. Only the workloads' pods can show whether a finished node starts new pods"
-            );
-            cx.warn(node, message);
+    fn warn_about_gaps(&self, cx: &mut Context<'_>, node: &str) {
+        let missing = &TestPart::all() - &passed_parts(cx, node);
+        if missing.is_empty() || cx.own_pods.test_failure().is_some() {
+            return;
         }
+
+        let cause = self.trial.cause();
+        let message = format!(
+            "these parts of the node's test fail before the maintenance, and are omitted: {} ({cause}). To test them, \
+             set --test-image or --test-namespace",
+            list_at_most(&missing, 5)
+        );
+        cx.warn(node, message);
+        cx.own_pods.set_test_failure(cause);
     }
 }
 
-fn new_pod(cx: &mut Context<'_>, node: &str) -> OwnPod {
-    let name = own_pod::new_name(cx, &cx.options.namespace);
-    let manifest = manifest::test_pod(&Settings {
-        name: &name,
-        run: cx.run_id(),
-        node,
-    });
-    OwnPod::new(name, manifest, cx.now)
+/// The test after the maintenance.
+#[derive(Default)]
+pub(in crate::machine) struct LaterTest {
+    trial: Trial,
+    retry_at: Timestamp,
+    has_passed: bool,
+}
+
+impl LaterTest {
+    /// Waits until the node passes the `required` parts. Adds the other parts to the summary.
+    pub(in crate::machine) fn await_pass(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &str,
+        required: &TestParts,
+    ) -> Flow {
+        if self.has_passed {
+            return Ok(());
+        }
+
+        if cx.options.query.skips_pre_pulls {
+            let summary = &mut cx.run.summary;
+            summary.note_untested(node, TestPart::all(), "--skip-pre-pull omits the test");
+        } else {
+            self.await_parts(cx, node, required)?;
+            let cause = cx.own_pods.test_failure();
+            let cause = cause.unwrap_or("no such test has passed before the maintenance");
+            let omitted = &TestPart::all() - required;
+            cx.run.summary.note_untested(node, omitted, cause);
+        }
+
+        self.has_passed = true;
+        self.delete_pod(cx);
+        Ok(())
+    }
+
+    fn await_parts(&mut self, cx: &mut Context<'_>, node: &str, required: &TestParts) -> Flow {
+        if required.is_empty() {
+            return Ok(());
+        }
+        if cx.now < self.retry_at {
+            return Err(Pause::Pending);
+        }
+
+        match self.trial.advance(cx, node, required)? {
+            TrialState::Passed => return Ok(()),
+            TrialState::Running if self.trial.failure.is_none() => {
+                return Err(Pause::waiting("the node is tested after its maintenance"));
+            }
+            TrialState::Running | TrialState::Failing if self.trial.has_pod() => {}
+            TrialState::Running | TrialState::Failing | TrialState::Interrupted => {
+                self.delete_pod(cx);
+                self.retry_at = cx.now + RETRY_INTERVAL;
+            }
+        }
+        Err(Pause::waiting(format!(
+            "the node fails these parts of its test, which passed before the maintenance: {} ({})",
+            list_at_most(required - &self.trial.passed, 5),
+            self.trial.cause()
+        )))
+    }
+
+    pub(in crate::machine) fn delete_pod(&mut self, cx: &mut Context<'_>) {
+        self.trial.delete_pod(cx);
+    }
 }

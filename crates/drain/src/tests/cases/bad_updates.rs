@@ -1,9 +1,10 @@
 //! Updates that break a node or its agents, or that delete Nodes.
 
 use super::{Case, SLEEP, agent, check, database, web};
+use crate::tests::defect::Defect;
 use crate::tests::flags::Flags;
 use crate::tests::scenario::{
-    Defect, FOREVER, Fault, Incident, Maintenance, Name, Pulls, Seconds, TEST_POD,
+    FOREVER, Fault, Incident, Maintenance, Name, Pulls, Seconds, TEST_POD,
 };
 use crate::tests::simulation::CRASHED;
 use crate::tests::workload::{Kind, Workload};
@@ -39,27 +40,27 @@ fn bad_update_reaches_one_node() {
     check(&[
         Case {
             lines: &["exit with 5*n1 has the new condition NetworkUnavailable"],
-            ..stops_after_first_node("no network", Defect::NoNetwork)
+            ..stops_after_first_node("no network", Defect::NO_NETWORK)
         },
         Case {
             lines: &["exit with 5*n1 has the new condition DiskPressure"],
-            ..stops_after_first_node("full disk", Defect::DiskPressure)
+            ..stops_after_first_node("full disk", Defect::DISK_PRESSURE)
         },
         Case {
-            lines: &["exit with 5*gets no sandbox on finished node n1"],
-            ..stops_after_first_node("no sandbox", Defect::NoSandbox)
+            lines: &["exit with 5*node n1*fails these parts of its test*pod sandbox"],
+            ..stops_after_first_node("no sandbox", Defect::NO_SANDBOX)
         },
         Case {
             nodes: &["n1", "n2"],
             flags: Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts"),
-            lines: &["exit with 5*web-new*keeps crashing on finished node n1"],
-            ..stops_after_first_node("containers crash", Defect::Crashes)
+            lines: &["exit with 5*node n1*fails these parts of its test*RunContainerError"],
+            ..stops_after_first_node("containers crash", Defect::CRASHES)
         },
         Case {
             nodes: &["n1", "n2"],
             flags: Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts"),
             incidents: vec![
-                bad_update(Defect::NoSandbox, FOREVER),
+                bad_update(Defect::NO_SANDBOX, FOREVER),
                 Fault::SetPulls {
                     workload: TEST_POD,
                     pulls: Pulls::Forbidden,
@@ -67,20 +68,20 @@ fn bad_update_reaches_one_node() {
                 .at_setup(),
             ],
             lines: &[
-                "Warning*gets no test pod",
-                "exit with 5*gets no sandbox on finished node n1",
+                "Warning*are omitted*you lack permission",
+                "exit with 5*web-new*not available on updated node n1",
             ],
-            ..stops_after_first_node("no permission for a test pod", Defect::NoSandbox)
+            ..stops_after_first_node("no permission for a test pod", Defect::NO_SANDBOX)
         },
         Case {
             incidents: vec![
-                bad_update(Defect::NoSandbox, FOREVER),
-                Fault::DeletePrePulls.at("test pod is created").delayed(70),
-                Fault::DeletePrePulls.at("test pod is created").delayed(140),
-                Fault::DeletePrePulls.at("test pod is created").delayed(210),
+                bad_update(Defect::NO_SANDBOX, FOREVER),
+                Fault::DeletePrePulls.at("n1 ExecFinished").delayed(70),
+                Fault::DeletePrePulls.at("n1 ExecFinished").delayed(140),
+                Fault::DeletePrePulls.at("n1 ExecFinished").delayed(210),
             ],
             lines: &["exit with 5*sandbox"],
-            ..stops_after_first_node("test pods end without a sandbox", Defect::NoSandbox)
+            ..stops_after_first_node("test pods end without a sandbox", Defect::NO_SANDBOX)
         },
         Case {
             name: "accepted workload gets no sandbox",
@@ -93,13 +94,13 @@ fn bad_update_reaches_one_node() {
             incidents: vec![
                 Fault::BreakNode {
                     node: "n1",
-                    defect: Defect::NoSandbox,
+                    defect: Defect::NO_SANDBOX,
                     seconds: FOREVER,
                 }
                 .at("--exec starts for n1"),
             ],
             exit_codes: &[5],
-            lines: &["exit with 5*db-0 gets no sandbox on finished node n1. Belay cordoned n1"],
+            lines: &["exit with 5*db-0 does not start on updated node n1*Belay cordoned n1"],
             ..Case::default()
         },
     ]);
@@ -135,12 +136,12 @@ fn replacement_shows_a_broken_node() {
     check(&[
         moved(
             "it is ready between its crashes",
-            Defect::Crashes,
+            Defect::CRASHES,
             database("n2").startup(0),
         ),
         moved(
             "it has a volume, but no sandbox",
-            Defect::NoSandbox,
+            Defect::NO_SANDBOX,
             with_volume,
         ),
     ]);
@@ -152,7 +153,7 @@ fn run_continues_once_the_node_is_healthy() {
         Case {
             name: "defect passes within the timeout",
             flags: Flags::all().exec(SLEEP),
-            incidents: vec![bad_update(Defect::NoNetwork, 150)],
+            incidents: vec![bad_update(Defect::NO_NETWORK, 150)],
             lines: &["Waiting*NetworkUnavailable", "n3 NodeFinished"],
             ..Case::default()
         },
@@ -162,7 +163,7 @@ fn run_continues_once_the_node_is_healthy() {
             incidents: vec![
                 Fault::BreakNode {
                     node: "n1",
-                    defect: Defect::NoSandbox,
+                    defect: Defect::NO_SANDBOX,
                     seconds: 450,
                 }
                 .at("--exec starts for n1"),
@@ -178,7 +179,7 @@ fn run_continues_once_the_node_is_healthy() {
             incidents: vec![
                 Fault::BreakNode {
                     node: "n1",
-                    defect: Defect::NoSandbox,
+                    defect: Defect::NO_SANDBOX,
                     seconds: FOREVER,
                 }
                 .at("--exec starts for n1"),
@@ -197,18 +198,23 @@ fn run_continues_once_the_node_is_healthy() {
                 }
                 .at_setup(),
             ],
-            lines: &["Warning*gets no test pod*namespace default does not exist"],
+            lines: &["Warning*are omitted*namespace default does not exist"],
+            summary: &[r#""nodes":["n1","n2","n3"],"parts":["Sandbox","#],
             ..Case::default()
         },
         Case {
             name: "pod on a finished node crashed before its workload moved",
             workloads: vec![Workload::deployment("api", &["n2"]).startup(30)],
-            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            flags: Flags {
+                until: true,
+                ..Flags::named(&["n1", "n2"]).exec(SLEEP)
+            },
             incidents: vec![
                 Fault::set_cordon("n3", true).at_setup(),
+                Fault::FailUntil(20).at("n1 Uncordoned"),
                 Fault::BreakNode {
                     node: "n1",
-                    defect: Defect::Crashes,
+                    defect: Defect::CRASHES,
                     seconds: FOREVER,
                 }
                 .at_setup(),
@@ -216,11 +222,11 @@ fn run_continues_once_the_node_is_healthy() {
                     workload: "api",
                     replicas: 2,
                 }
-                .at("n1 Uncordoned"),
+                .at("n1 NodeFinished"),
                 Fault::set_cordon("n3", false).at("pod api-new*on n1"),
             ],
             lines: &["pod api-new*on n1", "n2 Cordoned"],
-            absent: &["keeps crashing"],
+            absent: &["not available on updated node"],
             ..Case::default()
         },
         Case {
@@ -229,7 +235,7 @@ fn run_continues_once_the_node_is_healthy() {
             incidents: vec![
                 Fault::BreakNode {
                     node: "n1",
-                    defect: Defect::DiskPressure,
+                    defect: Defect::DISK_PRESSURE,
                     seconds: FOREVER,
                 }
                 .at_setup(),
@@ -377,7 +383,7 @@ fn node_is_finished_only_with_its_agents() {
                     node: "n1",
                 }
                 .at("--exec starts for n1"),
-                Fault::Interrupt.at("n1 Uncordoned").delayed(30),
+                Fault::Interrupt.at("n1 ExecFinished").delayed(40),
             ],
             exit_codes: &[130, 0],
             lines: &[
@@ -411,7 +417,7 @@ fn node_is_finished_only_with_its_agents() {
             name: "interrupt before the kubelet has reported the agent",
             workloads: vec![agent()],
             flags: Flags::all().exec(Maintenance::FAST_REBOOT),
-            incidents: vec![Fault::Interrupt.at("n1 Uncordoned")],
+            incidents: vec![Fault::Interrupt.at("node n1 is cordoned*boot 1")],
             exit_codes: &[130],
             summary: &[r#""cordoned":["n1"]"#],
             ..Case::default()

@@ -113,7 +113,7 @@ fn node_waits_only_for_its_own_workloads() {
             name: "unrelated pinned replacement",
             workloads: vec![database("n1").pinned().startup(120), web("n2")],
             flags: Flags::named(&["n1", "n2"]).exec(SLEEP).accept("restarts"),
-            lines: &["n2 NodeFinished", "pod db-0 is ready"],
+            lines: &["n2 Drained", "pod db-0 is ready", "--exec starts for n2"],
             outage: Some(Outage {
                 at_least: 130,
                 at_most: 160,

@@ -35,7 +35,7 @@ fn other_client_is_noticed() {
             name: "same command is started twice",
             incidents: vec![
                 take_for("n2", &upgrade().flags.options().digest())
-                    .at("n1 Uncordoned")
+                    .at("n1 ExecFinished")
                     .delayed(8),
             ],
             lines: &["exit with 5*is working on node n2"],

@@ -90,7 +90,7 @@ fn pre_pull_shortens_the_outage() {
                 at_least: 100,
                 at_most: 105,
             }),
-            absent: &["PrePull", "Warning"],
+            absent: &["PrePull", "Warning*pre-pull"],
             ..with(Pulls::Take(90))
         },
         Case {
@@ -286,8 +286,8 @@ fn failed_pre_pull_only_warns() {
         Case {
             name: "half of the timeout passes",
             outage: Some(Outage {
-                at_least: 60,
-                at_most: 70,
+                at_least: 55,
+                at_most: 65,
             }),
             lines: &["Warning*takes too long", "Evicted shop/db-0"],
             ..with(Pulls::Take(200))

@@ -79,8 +79,8 @@ fn run_of_version_0_5_continues() {
             incidents: rebooting,
             lines: &[
                 "kubelet of n2 starts",
-                "n2 Uncordoned",
                 "pod agent-n2 is ready",
+                "n2 Uncordoned",
                 "n3 Cordoned",
             ],
             absent: &["n1 Cordoned", "n2 ExecStarted"],

@@ -3,8 +3,9 @@
 use belay_testing::chance::SeededRng;
 
 use super::cluster::workers;
+use crate::tests::defect::{Defect, PodStage, Symptom, Victims};
 use crate::tests::scenario::{
-    Defect, FOREVER, Fault, Incident, Name, Pulls, Scenario, Seconds, TEST_POD, Trigger,
+    FOREVER, Fault, Incident, Name, Pulls, Scenario, Seconds, TEST_POD, Trigger,
 };
 use crate::tests::workload::{Kind, Workload};
 
@@ -209,7 +210,11 @@ impl<'a> Faults<'a> {
         match self.rng.below(8) {
             0 => return Some(self.anytime(Fault::DeletePrePulls)),
             1 => {
-                let pulls = self.rng.choose(&rejections);
+                let pulls = if self.rng.one_in(2) {
+                    self.rng.choose(&[Pulls::NotFound, Pulls::NeverStart])
+                } else {
+                    self.rng.choose(&rejections)
+                };
                 let workload = TEST_POD;
                 return Some(Fault::SetPulls { workload, pulls }.at_setup());
             }
@@ -264,11 +269,25 @@ impl<'a> Faults<'a> {
         self.near_update_of(node, fault)
     }
 
+    fn defect(&mut self) -> Defect {
+        let victims = if self.rng.one_in(2) {
+            Victims::All
+        } else {
+            Victims::Half(self.rng.below(100))
+        };
+        let symptoms = [Symptom::Known, Symptom::Unknown, Symptom::Silent];
+        Defect {
+            stage: self.rng.choose(&PodStage::ALL),
+            victims,
+            symptom: self.rng.choose(&symptoms),
+        }
+    }
+
     fn broken_node(&mut self) -> Incident {
         let node = self.node();
         let fault = Fault::BreakNode {
             node,
-            defect: self.rng.choose(&Defect::ALL),
+            defect: self.defect(),
             seconds: self.duration(),
         };
         self.near_update_of(node, fault)
@@ -287,7 +306,7 @@ impl<'a> Faults<'a> {
 
     fn bad_update(&mut self) -> Incident {
         let fault = Fault::BreakUpdate {
-            defect: self.rng.choose(&Defect::ALL),
+            defect: self.defect(),
             seconds: self.rng.choose(&[40, 150, FOREVER, FOREVER]),
         };
         if self.rng.one_in(4) {

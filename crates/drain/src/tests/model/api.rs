@@ -4,13 +4,16 @@ use belay_cluster::apply::FIELD_MANAGER;
 use belay_cluster::held_pod::{self, Changes};
 use belay_forecast::Severity;
 use belay_inspect::drain_plan::DrainQuery;
+use belay_inspect::node_fit;
 use belay_objects::VolumeAttachment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::pod::{Obstacle, Stage};
 use super::{Attachment, Model, ModelNode, ModelPod, parse, timestamp};
-use crate::protocol::{ErrorKind, Reply, Request, RequestError, Sandbox};
+use crate::protocol::{ErrorKind, Reply, Request, RequestError};
+use crate::start_events::{Activity, StartEvents};
+use crate::tests::defect::{PodStage, Symptom, UNKNOWN_REASON};
 use crate::tests::scenario::Pulls;
 
 pub(crate) fn error(kind: ErrorKind, message: &str) -> RequestError {
@@ -47,7 +50,7 @@ impl Model {
                 Reply::DaemonSet(Some(parse(&self.app(name).objects["DaemonSet"][0])))
             }
             Request::GetJobFailure(_) => Reply::JobFailure(false),
-            Request::GetSandbox(pod) => Reply::Sandbox(self.sandbox(&pod.uid)),
+            Request::GetStartEvents(pod) => Reply::StartEvents(self.start_events(&pod.uid)),
             Request::TryDetach { .. } => Reply::Written,
             Request::Detach { pod, detachment } => self.update_pod(&pod.uid, |metadata| {
                 held_pod::mark_for_drain(metadata, detachment)
@@ -57,30 +60,43 @@ impl Model {
             Request::Delete(pod) => self.delete(&pod.uid)?,
             Request::PrePull { name, request } => self.respond_to_pre_pull(name, request)?,
             Request::Forecast { node, query } => self.plan(node, query)?,
+            Request::FindMisfits(query) => {
+                Reply::Misfits(node_fit::misfits(self.snapshot(), query).unwrap())
+            }
+            Request::FindTargets(query) => {
+                Reply::NodeNames(node_fit::targets(self.snapshot(), query).unwrap())
+            }
             Request::Run { .. } => unreachable!("a command is no request to the API server"),
         })
     }
 
-    /// Returns what the Events show. Those about a failure are lost for a pod without a volume.
-    fn sandbox(&self, uid: &str) -> Sandbox {
+    fn start_events(&self, uid: &str) -> StartEvents {
         if let Some(pod) = self.images.pods.iter().find(|pod| pod.name == uid) {
             let has_started = self.images.pulls.get(pod.image) != Some(&Pulls::NeverStart);
-            return if pod.has_sandbox && has_started {
-                Sandbox::Created
-            } else {
-                Sandbox::Unknown
+            return StartEvents {
+                has_sandbox: pod.has_sandbox && has_started,
+                latest: Activity::Waiting,
             };
         }
 
-        match self
-            .pod(uid)
-            .map(|pod| (pod.obstacle, pod.workload.has_volume))
-        {
-            Some((Some(Obstacle::NoSandbox), true)) => Sandbox::Failed,
-            Some((Some(Obstacle::NoSandbox | Obstacle::NoVolume) | None, _)) | None => {
-                Sandbox::Unknown
+        let (has_sandbox, latest) = match self.pod(uid).and_then(|pod| pod.obstacle) {
+            Some(Obstacle::Defect(defect)) => {
+                let latest = match defect.symptom {
+                    Symptom::Known => Activity::Failed(format!("Failed{:?}", defect.stage)),
+                    Symptom::Unknown => Activity::Failed(UNKNOWN_REASON.to_owned()),
+                    Symptom::Silent => Activity::Waiting,
+                };
+                (defect.stage == PodStage::Start, latest)
             }
-            Some(_) => Sandbox::Created,
+            Some(Obstacle::Pulling) => (true, Activity::Working),
+            Some(Obstacle::NoImage | Obstacle::Crash) => {
+                (true, Activity::Failed("BackOff".to_owned()))
+            }
+            Some(Obstacle::NoVolume) | None => (false, Activity::Waiting),
+        };
+        StartEvents {
+            has_sandbox,
+            latest,
         }
     }
 

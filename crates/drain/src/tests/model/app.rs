@@ -112,10 +112,12 @@ pub(super) fn pod_spec(workload: &Workload) -> Value {
             "name": "main",
             "image": image_of(workload.name),
             "resources": {"requests": {"cpu": format!("{}m", workload.millicores)}},
-            "readinessProbe": {"tcpSocket": {"port": 80}},
         }],
     });
 
+    if workload.startup > 0 {
+        spec["containers"][0]["readinessProbe"] = json!({"tcpSocket": {"port": 80}});
+    }
     if workload.is_task() {
         spec["restartPolicy"] = json!("Never");
     }

@@ -65,7 +65,7 @@ impl Model {
         )?)
     }
 
-    fn snapshot(&self) -> Cluster {
+    pub(super) fn snapshot(&self) -> Cluster {
         let mut lists = Lists::default();
         let nodes = self.nodes.iter().flat_map(|node| &node.rendered);
         let pods = self.pods.iter().flat_map(|pod| &pod.rendered);

@@ -7,7 +7,8 @@ use super::node::Readiness;
 use super::pod::{Obstacle, Stage};
 use super::pulls::Images;
 use super::{Model, ModelNode, ModelPod};
-use crate::tests::scenario::{Defect, Name, Pulls, Seconds};
+use crate::tests::defect::{Defect, PodStage, Symptom};
+use crate::tests::scenario::{Name, Pulls, Seconds};
 
 const LEASE_INTERVAL: Seconds = 10;
 
@@ -17,6 +18,9 @@ const PHASE_DELAY: Seconds = 4;
 /// How long a container runs before it crashes, and how long the kubelet waits before it starts that one again.
 const CRASH_DELAY: Seconds = 2;
 const CRASH_BACKOFF: Seconds = 15;
+
+/// How long a rejected pod remains before its controller replaces it.
+const REJECTION_SHOWN_FOR: Seconds = 3;
 
 /// The true state of a node.
 #[derive(Default)]
@@ -38,8 +42,15 @@ impl Kubelet {
         (now < ends_at).then_some(defect)
     }
 
-    pub(super) fn creates_sandboxes(&self, now: Seconds) -> bool {
-        !self.defect(now).is_some_and(Defect::prevents_sandboxes)
+    /// Returns the defect, if it fails the workload's pods at this stage.
+    pub(super) fn defect_at(
+        &self,
+        stage: PodStage,
+        workload: Name,
+        now: Seconds,
+    ) -> Option<Defect> {
+        self.defect(now)
+            .filter(|defect| defect.stage == stage && defect.affects(workload))
     }
 }
 
@@ -111,6 +122,12 @@ impl Model {
                 continue;
             }
 
+            if pod.is_rejected() {
+                if now >= pod.scheduled_at + REJECTION_SHOWN_FOR {
+                    stopped.push(pod.uid.clone());
+                }
+                continue;
+            }
             if pod.stage == Stage::Scheduled {
                 let obstacle = mount_volume(pod, &mut mounts)
                     .or_else(|| prepare_pod(pod, node, &mut self.images, now));
@@ -144,9 +161,13 @@ fn report_node(node: &mut ModelNode, now: Seconds) {
         node.rendered = None;
     }
     let defect = node.kubelet.defect(now);
-    let reported_defect = defect.filter(|defect| defect.condition().is_some());
+    let reported_defect = defect.filter(|defect| defect.changes_node());
     if node.reported_defect != reported_defect {
         node.reported_defect = reported_defect;
+        // The kubelet registers such a taint itself.
+        if reported_defect.is_some_and(|defect| defect.condition().is_none()) {
+            node.taints = node.due_taints();
+        }
         node.rendered = None;
     }
     let readiness = if now < node.kubelet.fails_until {
@@ -165,6 +186,14 @@ fn mount_volume(pod: &ModelPod, mounts: &mut BTreeMap<Name, String>) -> Option<O
     (*node != pod.node).then_some(Obstacle::NoVolume)
 }
 
+fn defect_of(pod: &ModelPod, kubelet: &Kubelet, now: Seconds) -> Option<Defect> {
+    let workload = &pod.workload;
+    let is_exempt = workload.is_agent() || workload.is_task();
+    kubelet
+        .defect(now)
+        .filter(|defect| !is_exempt && defect.affects(workload.name))
+}
+
 /// Creates the pod's sandbox, and pulls its image. Returns what keeps its containers from starting.
 fn prepare_pod(
     pod: &ModelPod,
@@ -173,9 +202,13 @@ fn prepare_pod(
     now: Seconds,
 ) -> Option<Obstacle> {
     let image = pod.workload.name;
-    // An agent uses the node's network.
-    if !pod.workload.is_agent() && !node.kubelet.creates_sandboxes(now) {
-        Some(Obstacle::NoSandbox)
+    let prevents_start = |defect: &Defect| match defect.stage {
+        PodStage::Admission | PodStage::Sandbox | PodStage::Mount | PodStage::Pull => true,
+        PodStage::Start => defect.symptom != Symptom::Known,
+        PodStage::Scheduling | PodStage::Readiness | PodStage::Traffic => false,
+    };
+    if let Some(defect) = defect_of(pod, &node.kubelet, now).filter(prevents_start) {
+        Some(Obstacle::Defect(defect))
     } else if images.pull(&node.name, image, now) {
         None
     } else if images.pulls.get(image) == Some(&Pulls::NotFound) {
@@ -197,10 +230,11 @@ fn report_pod(pod: &mut ModelPod, app: &App, kubelet: &Kubelet, now: Seconds) {
         return;
     }
 
+    let failing_stage = defect_of(pod, kubelet, now).map(|defect| defect.stage);
     let is_restart_due = pod.is_crashing && now >= pod.started_at + CRASH_BACKOFF;
     if pod.stage == Stage::Scheduled || pod.boot != kubelet.boot || is_restart_due {
         pod.start(now, kubelet.boot);
-        let is_broken_node = kubelet.defect(now) == Some(Defect::Crashes);
+        let is_broken_node = failing_stage == Some(PodStage::Start);
         let is_restarted = !pod.workload.is_agent() && !pod.workload.is_task();
         pod.is_crashing = is_restarted && (is_broken_node || app.crashes(pod.revision, now));
     }
@@ -211,7 +245,8 @@ fn report_pod(pod: &mut ModelPod, app: &App, kubelet: &Kubelet, now: Seconds) {
     }
 
     let ready_at = (pod.started_at + pod.workload.startup).max(app.starts_blocked_until);
-    let has_started = pod.is_ready || now >= ready_at;
+    pod.fails_probe = !pod.is_ready && failing_stage == Some(PodStage::Readiness);
+    let has_started = pod.is_ready || (now >= ready_at && !pod.fails_probe);
     let is_broken_agent = pod.workload.is_agent() && now < kubelet.agents_fail_until;
     pod.set_ready(
         has_started && !is_broken_agent && now >= app.probes_fail_until,

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::kubelet::Kubelet;
 use super::{Rendered, timestamp};
 use crate::node::Node;
-use crate::tests::scenario::{Defect, Seconds};
+use crate::tests::defect::Defect;
+use crate::tests::scenario::Seconds;
 
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
@@ -35,7 +36,7 @@ pub(crate) struct ModelNode {
     pub(crate) was_uncordoned_by_client: bool,
     /// Since when the node has another client's cordon.
     pub(crate) cordoned_by_client_at: Option<Seconds>,
-    /// The defect whose condition the kubelet has reported.
+    /// The defect that the Node shows.
     pub(crate) reported_defect: Option<Defect>,
     /// The boot ID that the kubelet has reported.
     pub(crate) boot: u32,
@@ -91,7 +92,10 @@ impl ModelNode {
     }
 
     pub(crate) fn millicores(&self) -> u32 {
-        if self.name == "small" { 1000 } else { 8000 }
+        let usual = if self.name == "small" { 1000 } else { 8000 };
+        self.reported_defect
+            .and_then(Defect::millicores)
+            .unwrap_or(usual)
     }
 
     pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
@@ -140,9 +144,7 @@ impl ModelNode {
             Readiness::False => vec![NOT_READY],
             Readiness::Unknown => vec![UNREACHABLE],
         };
-        if let Some((_, taint)) = self.reported_defect.and_then(Defect::condition) {
-            taints.push(taint);
-        }
+        taints.extend(self.reported_defect.and_then(Defect::taint));
         if self.is_cordoned {
             taints.push(UNSCHEDULABLE);
         }
@@ -162,7 +164,7 @@ impl ModelNode {
             "included in"
         };
         let defect = match self.reported_defect {
-            Some(defect) => format!(", {defect:?}"),
+            Some(defect) => format!(", with a defect of {:?}", defect.stage),
             None => String::new(),
         };
         format!(

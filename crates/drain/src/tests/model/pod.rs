@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::app;
 use super::{Rendered, timestamp};
 use crate::pod::Pod;
+use crate::tests::defect::{Defect, PodStage};
 use crate::tests::scenario::{FOREVER, Seconds};
 use crate::tests::workload::{Kind, NAMESPACE, Workload};
 
@@ -27,7 +28,7 @@ pub(super) enum Stage {
 /// Why a pod's container is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    NoSandbox,
+    Defect(Defect),
     /// The status is the same as without a sandbox.
     Pulling,
     NoImage,
@@ -36,6 +37,7 @@ pub(crate) enum Obstacle {
     Crash,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ModelPod {
     pub(crate) name: String,
     pub(crate) uid: String,
@@ -51,6 +53,8 @@ pub(crate) struct ModelPod {
     pub(crate) obstacle: Option<Obstacle>,
     /// The container has crashed, or is about to.
     pub(crate) is_crashing: bool,
+    /// A defect of its node keeps it from becoming ready.
+    pub(super) fails_probe: bool,
     pub(crate) restarts: u32,
     pub(crate) created_at: Seconds,
     pub(crate) readiness_changed_at: Seconds,
@@ -62,7 +66,7 @@ pub(crate) struct ModelPod {
     /// The boot of the node in which the containers started.
     pub(crate) boot: u32,
     pub(super) metadata: ObjectMeta,
-    scheduled_at: Seconds,
+    pub(super) scheduled_at: Seconds,
     /// `None` after a change.
     pub(super) rendered: Option<Rendered<Pod>>,
 }
@@ -114,6 +118,7 @@ impl ModelPod {
             role_changed_at: now,
             obstacle: None,
             is_crashing: false,
+            fails_probe: false,
             created_at: now,
             readiness_changed_at: now,
             deleted_at: None,
@@ -144,6 +149,20 @@ impl ModelPod {
 
     pub(crate) fn is_active(&self) -> bool {
         self.deleted_at.is_none() && !self.is_terminal()
+    }
+
+    pub(crate) fn is_unschedulable(&self) -> bool {
+        self.stage == Stage::Unschedulable && self.is_active()
+    }
+
+    pub(super) fn is_rejected(&self) -> bool {
+        matches!(self.obstacle, Some(Obstacle::Defect(defect)) if defect.stage == PodStage::Admission)
+    }
+
+    /// Returns whether the pod does not get to serve. A crashing container also runs for a moment.
+    pub(crate) fn cannot_start(&self) -> bool {
+        let has_defect = matches!(self.obstacle, Some(Obstacle::Defect(_)));
+        self.is_active() && (self.is_crashing || self.fails_probe || has_defect)
     }
 
     pub(crate) fn is_serving(&self) -> bool {
@@ -243,7 +262,8 @@ impl ModelPod {
             _ if self.is_detached => "detached",
             _ if self.is_ready => "ready",
             _ if self.obstacle == Some(Obstacle::Crash) => "crashing",
-            _ if self.obstacle == Some(Obstacle::NoSandbox) => "without a sandbox",
+            _ if self.is_rejected() => "rejected",
+            _ if matches!(self.obstacle, Some(Obstacle::Defect(_))) => "stuck",
             _ if self.obstacle == Some(Obstacle::NoVolume) => "without its volume",
             Stage::Created | Stage::Scheduled => "pending",
             Stage::Unschedulable => "unschedulable",
@@ -282,8 +302,14 @@ impl ModelPod {
         let started_at = timestamp(self.started_at);
         let state = match self.stage {
             Stage::Created => return json!({"phase": "Pending"}),
-            Stage::Scheduled if self.obstacle == Some(Obstacle::NoImage) => waiting("ErrImagePull"),
-            Stage::Scheduled => waiting("ContainerCreating"),
+            Stage::Scheduled if self.is_rejected() => {
+                return json!({"phase": "Failed", "reason": "UnexpectedAdmissionError"});
+            }
+            Stage::Scheduled => waiting(match self.obstacle {
+                Some(Obstacle::NoImage) => "ErrImagePull",
+                Some(Obstacle::Defect(defect)) => defect.waiting_reason(),
+                _ => "ContainerCreating",
+            }),
             Stage::Unschedulable => {
                 let mut scheduled = condition("PodScheduled", false, self.created_at);
                 scheduled["reason"] = json!("Unschedulable");

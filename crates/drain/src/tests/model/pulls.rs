@@ -11,7 +11,8 @@ use super::{Model, Rendered, error, parse, timestamp};
 use crate::pod::Pod;
 use crate::pre_pull::manifest::Original;
 use crate::protocol::{Change, ErrorKind, Observation, PrePullRequest, Reply, RequestError};
-use crate::tests::scenario::{Defect, Name, Pulls, Seconds, TEST_POD};
+use crate::tests::defect::PodStage;
+use crate::tests::scenario::{Name, Pulls, Seconds, TEST_POD};
 
 /// How long a kubelet shows the registry's error, and how often it tries again.
 const ERROR_SHOWN_FOR: Seconds = 3;
@@ -24,15 +25,11 @@ pub(crate) struct PrePullPod {
     pub(crate) image: Name,
     pub(crate) created_at: Seconds,
     pub(crate) has_sandbox: bool,
-    document: Value,
+    pub(super) document: Value,
     pub(super) rendered: Rendered<Pod>,
 }
 
 impl PrePullPod {
-    pub(crate) fn is_active(&self) -> bool {
-        self.document["status"]["phase"] != "Failed"
-    }
-
     fn describe(&self) -> String {
         match self.image {
             TEST_POD => "test pod".to_owned(),
@@ -77,13 +74,18 @@ impl Images {
         let container = &pod.document["spec"]["containers"][0];
         let is_new = !pod.document["status"]["containerStatuses"].is_array();
         let shows_error = (now - pod.created_at) % BACKOFF <= ERROR_SHOWN_FOR;
+        let fails_at = |stage| kubelet.defect_at(stage, pod.image, now);
         let (reason, message) = match self.pulls.get(pod.image).copied() {
             Some(Pulls::PodFails) => return json!({"phase": "Failed", "reason": "OutOfpods"}),
-            _ if is_new && kubelet.defect(now) == Some(Defect::DiskPressure) => {
+            _ if is_new && fails_at(PodStage::Admission).is_some() => {
                 return json!({"phase": "Failed", "reason": "Evicted"});
+            }
+            _ if pod.image == TEST_POD && container["imagePullPolicy"] != "Never" => {
+                return self.test_status(pod, kubelet, now);
             }
             _ if !pod.has_sandbox => ("ContainerCreating", ""),
             _ if container["imagePullPolicy"] == "Never" => ("ErrImageNeverPull", "not present"),
+            _ if let Some(defect) = fails_at(PodStage::Pull) => (defect.waiting_reason(), ""),
             Some(Pulls::NeverStart) => ("ContainerCreating", ""),
             Some(Pulls::RateLimited) => ("ErrImagePull", "429 Too Many Requests"),
             _ if self.pull(&pod.node, pod.image, now) => {
@@ -113,7 +115,10 @@ impl Model {
                 continue;
             }
 
-            pod.has_sandbox |= node.kubelet.creates_sandboxes(self.now);
+            let fails_at = |stage| node.kubelet.defect_at(stage, pod.image, self.now).is_some();
+            let has_volume = pod.document["spec"]["volumes"].is_array();
+            let is_stuck = fails_at(PodStage::Sandbox) || (has_volume && fails_at(PodStage::Mount));
+            pod.has_sandbox |= !is_stuck;
             let status = self.images.status(pod, &node.kubelet, self.now);
             if pod.document["status"] != status {
                 pod.document["status"] = status;
@@ -172,7 +177,7 @@ impl Model {
                     .copies
                     .keys()
                     .filter(|(_, copy)| image_of(copy) == *image);
-                Ok(Reply::Copies(
+                Ok(Reply::NodeNames(
                     copies.map(|(node, _)| node.clone()).collect(),
                 ))
             }

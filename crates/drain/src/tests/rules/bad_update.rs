@@ -1,14 +1,13 @@
 //! A bad update stops the run.
 
 use anyhow::{bail, ensure};
+use belay_forecast::Severity;
 
 use super::{NOTICE, Referee};
 use crate::protocol::{Outcome, Stop};
-use crate::tests::model::{Model, ModelNode, ModelPod, Obstacle};
-use crate::tests::scenario::{Defect, Seconds, TEST_POD};
-
-/// How long the pods of a broken node can show the fault before a run must pause.
-const EVIDENCE: Seconds = 60;
+use crate::tests::defect::{Defect, PodStage, Victims};
+use crate::tests::model::{Model, ModelNode, ModelPod};
+use crate::tests::scenario::{Fault, Seconds, TEST_POD};
 
 pub(super) fn ready_control_plane(model: &Model) -> usize {
     model
@@ -19,6 +18,37 @@ pub(super) fn ready_control_plane(model: &Model) -> usize {
 }
 
 impl Referee {
+    pub(crate) fn note_test_trouble(&mut self, fault: &Fault) {
+        self.has_test_trouble |= matches!(
+            fault,
+            Fault::BreakNode { .. }
+                | Fault::PowerOff { .. }
+                | Fault::DeletePrePulls
+                | Fault::SetPulls {
+                    workload: TEST_POD,
+                    ..
+                }
+        );
+    }
+
+    /// Returns whether the node's command has started, or the node replaces one that a command has deleted.
+    pub(super) fn is_updated(&self, node: &str) -> bool {
+        self.updates.contains_key(node.trim_end_matches("-new"))
+    }
+
+    /// Returns whether a pod that Belay has evicted from the node no longer fits there.
+    fn has_misfit(&self, node: &str, defect: Defect, model: &Model) -> bool {
+        let evicted = self.cordons.get(node).map(|cordon| &cordon.evicted);
+        evicted.into_iter().flatten().any(|name| {
+            let app = model.app(name);
+            let fits = defect
+                .millicores()
+                .is_some_and(|cpu| app.workload.millicores <= cpu);
+            let has_pod = model.pods_of(name).any(ModelPod::is_active);
+            !fits && has_pod && !app.workload.is_task() && !self.flags.accepts(name)
+        })
+    }
+
     /// Records that the node's command breaks it.
     pub(crate) fn note_bad_update(
         &mut self,
@@ -27,8 +57,13 @@ impl Referee {
         seconds: Seconds,
         model: &Model,
     ) {
-        let has_test_pods = !self.flags.skip_pre_pull && !model.images.pulls.contains_key(TEST_POD);
-        if defect.condition().is_some() || (defect.prevents_sandboxes() && has_test_pods) {
+        let has_test = !self.flags.skip_pre_pull && !self.has_test_trouble;
+        let is_detectable = if defect.stage == PodStage::Scheduling {
+            self.has_misfit(node, defect, model)
+        } else {
+            defect.condition().is_some() || (defect.victims == Victims::All && has_test)
+        };
+        if is_detectable {
             self.bad_updates
                 .insert(node.to_owned(), (defect, model.now + seconds));
         }
@@ -65,6 +100,12 @@ impl Referee {
 
     /// Follows the pods that cannot start because their updated node is broken.
     pub(super) fn follow_failing_pods(&mut self, model: &Model) {
+        for pod in &model.pods {
+            if self.is_updated(&pod.node) && pod.is_serving() && !pod.is_crashing {
+                self.proven.insert(pod.workload.name);
+            }
+        }
+
         let names: Vec<String> = self.updates.keys().cloned().collect();
         for name in names {
             let pods = self.failing_pods(&name, model);
@@ -84,16 +125,11 @@ impl Referee {
             return Vec::new();
         }
 
-        let own = model.images.pods.iter().filter(|pod| {
-            let is_own = self.is_running && pod.created_at > self.attempt.started_at;
-            let is_accepted = self.flags.accepts(pod.image);
-            pod.node == name && pod.is_active() && !pod.has_sandbox && is_own && !is_accepted
-        });
-        let replacements = model
+        model
             .pods_on(name)
-            .filter(|pod| cannot_start(pod) && self.replaces_good_pod(pod, model));
-        own.map(|pod| pod.name.clone())
-            .chain(replacements.map(|pod| pod.name.clone()))
+            .filter(|pod| pod.cannot_start() && self.replaces_good_pod(pod, model))
+            .filter(|pod| !self.proven.contains(pod.workload.name))
+            .map(|pod| pod.workload.name.to_owned())
             .collect()
     }
 
@@ -121,18 +157,45 @@ impl Referee {
             .iter()
             .filter(|(name, _)| model.node(name).is_some());
         existing.filter_map(|(name, update)| {
-            let by_status = update
-                .unhealthy_since
-                .filter(|since| update.is_finished && model.now - since > NOTICE);
-            let by_pods = update
-                .failing_since
-                .values()
-                .copied()
-                .min()
-                .filter(|since| model.now - since >= EVIDENCE)
-                .map(|since| since + EVIDENCE - NOTICE);
-            Some((name, by_status.or(by_pods)?))
+            let since = update.unhealthy_since?;
+            (update.is_finished && model.now - since > NOTICE).then_some((name, since))
         })
+    }
+
+    /// Returns the updated nodes on which the machine must know that a moved pod does not work, and since when.
+    pub(super) fn failing_nodes(&self, model: &Model) -> impl Iterator<Item = (&String, Seconds)> {
+        self.updates.iter().filter_map(|(name, update)| {
+            let since = update.failing_since.values().copied().min()?;
+            (model.now - since > NOTICE).then_some((name, since))
+        })
+    }
+
+    pub(super) fn check_moved_pods_work(&self, action: &str, model: &Model) -> anyhow::Result<()> {
+        if let Some((name, since)) = self.failing_nodes(model).next() {
+            bail!(
+                "bad update: {action}, although a moved pod has failed on {name} since {since} s"
+            );
+        }
+        Ok(())
+    }
+
+    /// A command waits for the pods of its own node, however recently they have moved.
+    pub(super) fn check_own_pods_work(&self, node: &str, model: &Model) -> anyhow::Result<()> {
+        let Some(cordon) = self.cordons.get(node) else {
+            return Ok(());
+        };
+        for (name, update) in &self.updates {
+            for workload in update.failing_since.keys().map(String::as_str) {
+                let is_known = cordon.evicted.contains(workload)
+                    && !cordon.without_node.contains(workload)
+                    && model.now - self.disturbed_at > NOTICE;
+                ensure!(
+                    !is_known,
+                    "bad update: the command for {node} starts, although its pod of {workload} fails on {name}"
+                );
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn check_updates_are_healthy(
@@ -173,6 +236,9 @@ impl Referee {
         outcome: &Outcome,
         model: &Model,
     ) -> anyhow::Result<()> {
+        if outcome.result.is_ok() && self.flags.fail_on != Severity::Blocked {
+            self.check_moved_pods_work("the run succeeds", model)?;
+        }
         for (name, since) in self.unhealthy_nodes(model) {
             // The run removes its records after its last check.
             if !self.is_overdue(since, model) {
@@ -191,9 +257,4 @@ impl Referee {
         }
         Ok(())
     }
-}
-
-/// A crashing container also runs for a moment.
-fn cannot_start(pod: &ModelPod) -> bool {
-    pod.is_active() && (pod.is_crashing || pod.obstacle == Some(Obstacle::NoSandbox))
 }

@@ -5,7 +5,7 @@ use anyhow::ensure;
 use super::Referee;
 use crate::protocol::Outcome;
 use crate::tests::model::{Model, ModelNode, ModelPod};
-use crate::tests::scenario::{Pulls, Seconds};
+use crate::tests::scenario::{Pulls, Seconds, TEST_POD};
 
 /// Every pre-pull of the scenarios gets at least this long.
 const SHORTEST_WAIT: Seconds = 30;
@@ -19,7 +19,7 @@ impl Referee {
                 "{image} gets a pre-pull despite --skip-pre-pull"
             );
             ensure!(
-                model.images.pulls.get(image) != Some(&Pulls::Injected),
+                image == TEST_POD || model.images.pulls.get(image) != Some(&Pulls::Injected),
                 "the pre-pull of {image} runs a sidecar"
             );
             ensure!(

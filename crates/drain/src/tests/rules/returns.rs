@@ -1,12 +1,13 @@
-//! A node is uncordoned as soon as it is back, and is finished only after its kubelet has reported its agents.
+//! A node that a pod needs is uncordoned as soon as it is back. A node is finished only after its kubelet has reported its agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
 
 use super::{NOTICE, Referee, Update, is_known_to_serve, track};
+use crate::tests::defect::Defect;
 use crate::tests::flags::Flags;
-use crate::tests::model::{Model, ModelNode};
+use crate::tests::model::{Model, ModelNode, ModelPod};
 use crate::tests::scenario::Name;
 
 fn is_missing(agent: Name, node: &str, flags: &Flags, model: &Model) -> bool {
@@ -56,8 +57,9 @@ impl Referee {
                 .agents
                 .iter()
                 .any(|agent| is_missing(agent, name, &self.flags, model));
+            let condition = node.reported_defect.and_then(Defect::condition);
             let has_new_condition =
-                node.reported_defect.is_some() && node.reported_defect != update.old_defect;
+                condition.is_some() && node.reported_defect != update.old_defect;
             track(
                 &mut update.unhealthy_since,
                 lacks_agent || !node.is_ready() || has_new_condition,
@@ -77,7 +79,13 @@ impl Referee {
                 // The machine can only compare the Lease with its first read.
                 let has_renewed = node.renewed_at > succeeded_at.max(self.disturbed_at) + NOTICE;
                 let is_back = node.is_ready() && (node.boot != update.boot || has_renewed);
-                track(&mut update.back_since, is_back, now);
+                let is_needed = model.pods.iter().any(|pod| {
+                    let workload = &pod.workload;
+                    let is_down = !model.pods_of(workload.name).any(ModelPod::is_serving);
+                    let has_left = self.outcomes.debts.contains_key(workload.name);
+                    pod.is_unschedulable() && workload.is_pinned && is_down && has_left
+                });
+                track(&mut update.back_since, is_back && is_needed, now);
             }
         }
     }

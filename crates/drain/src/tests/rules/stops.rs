@@ -61,7 +61,7 @@ impl Referee {
                     "stranded pod: {name} remains cordoned after the stop"
                 );
             }
-            for (unhealthy, since) in self.unhealthy_nodes(model) {
+            for (unhealthy, since) in self.unhealthy_nodes(model).chain(self.failing_nodes(model)) {
                 let held_since = since.max(stranded_since).max(self.disturbed_at);
                 ensure!(
                     !self.is_overdue(held_since + HOLD, model),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Simulation;
 use crate::protocol::{CommandFlag, CommandStatus, Observation, Reply, RequestId};
-use crate::tests::scenario::{Defect, Maintenance, Name, Seconds};
+use crate::tests::defect::Defect;
+use crate::tests::scenario::{Maintenance, Name, Seconds};
 
 struct Command {
     flag: CommandFlag,

@@ -53,6 +53,7 @@ impl Simulation {
                 }
                 other => format!("fault: {other:?}"),
             });
+            self.referee.note_test_trouble(&fault);
             self.inject(fault);
             self.model.publish();
             self.referee.note_fault(&self.model);
