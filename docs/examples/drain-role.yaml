@@ -72,7 +72,7 @@ rules:
     resources: [handoverpolicies, evictionholds]
     verbs: [list]
 ---
-# Optional: lets `belay drain` pull a pod's images before its eviction, and test each node after its maintenance.
+# Optional: lets `belay drain` pull a pod's images before its eviction, and test each node around its maintenance.
 # It also lets `belay cleanup` delete the pods that do so. --override-budget needs only its verb delete.
 # Whoever can create pods can use each namespace's Secrets and ServiceAccounts. To limit that, bind this role with a
 # RoleBinding in only some namespaces.

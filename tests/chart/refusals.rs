@@ -390,6 +390,13 @@ fn selecting_an_excluded_namespace_is_rejected() {
     } });
     assert_rejected(&[
         (
+            json!({ "evictionHold": { "defaultPolicy": { "exclude": [{ "matchLabels": { "app": "chat*" } }] } } }),
+            &[
+                "/evictionHold/defaultPolicy/exclude",
+                "'chat*' does not match",
+            ],
+        ),
+        (
             json!({ "evictionHold": { "defaultPolicy": { "exclude": [{}] } } }),
             &["defaultPolicy.exclude contains an empty selector"],
         ),
@@ -505,13 +512,6 @@ fn schema_rejects_invalid_values() {
         (
             json!({ "evictionHold": { "defaultPolicy": { "enable": true } } }),
             &["/evictionHold/defaultPolicy", "'enable'"],
-        ),
-        (
-            json!({ "evictionHold": { "defaultPolicy": { "exclude": [{ "matchLabels": { "app": "chat*" } }] } } }),
-            &[
-                "/evictionHold/defaultPolicy/exclude",
-                "'chat*' does not match",
-            ],
         ),
         (
             json!({ "evictionHold": { "historyTTL": "1d" } }),

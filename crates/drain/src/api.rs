@@ -182,7 +182,6 @@ pub(crate) async fn has_job_failed(
         .any(|event| JOB_FAILURES.contains(&event.reason.as_str())))
 }
 
-/// Returns what the kubelet's Events show about a pod's sandbox (`pkg/kubelet/events/event.go`).
 pub(crate) async fn start_events(
     client: &Client,
     pod: &ObjectRef,

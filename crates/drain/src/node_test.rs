@@ -97,6 +97,8 @@ pub(crate) fn manifest(
     let os = node_labels.get(OS);
     let spec = PodSpec {
         containers: containers(image, parts),
+        // A runtime that has just started can fail once.
+        restart_policy: Some("OnFailure".to_owned()),
         node_selector: os.map(|os| [(OS.to_owned(), os.clone())].into()),
         tolerations: Some(vec![Toleration {
             operator: Some("Exists".to_owned()),

@@ -6,6 +6,9 @@ mod tests;
 
 use k8s_openapi::api::core::v1::Event;
 
+/// How a message starts while the volume is being detached from the old node. kubernetes/kubernetes#138837 changed it.
+const DETACHING: [&str; 2] = ["Multi-Attach error", "Waiting for detach"];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StartEvents {
     pub(crate) has_sandbox: bool,
@@ -37,8 +40,11 @@ impl StartEvents {
             result.has_sandbox |= matches!(reason, "Pulling" | "Pulled");
             result.latest = match reason {
                 "Pulling" | "VolumePermissionChangeInProgress" => Activity::Working,
-                // The volume is still being detached from the old node.
-                "FailedAttachVolume" if message.starts_with("Multi-Attach") => Activity::Waiting,
+                "FailedAttachVolume"
+                    if DETACHING.iter().any(|start| message.starts_with(start)) =>
+                {
+                    Activity::Waiting
+                }
                 "FailedScheduling" => continue,
                 _ if event.type_.as_deref() == Some("Warning") => {
                     let first_line = message.lines().next().unwrap_or_default();

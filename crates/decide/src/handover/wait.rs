@@ -14,6 +14,7 @@ pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
 use super::{deadlines, hold_status, last_pod, outlook, step};
 use crate::drain::is_unrequested;
+use crate::node_removal::NodeRemoval;
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, OnBlocked, Settings, Unsupported};
 use crate::view::PodView;
 pub use crate::view::STALL_WAIT;
@@ -123,7 +124,7 @@ impl Handover<'_> {
             must_progress: self.must_progress(),
             budget_denies: outlook.budget_denies,
             is_last_pod: self.is_last_pod,
-            has_autoscaler: removal.is_some_and(|removal| removal.is_by_autoscaler()),
+            has_autoscaler: removal.is_some_and(NodeRemoval::is_by_autoscaler),
             has_node_deadline: removal.is_some_and(|removal| removal.until().is_some()),
             is_neighbor_stranded: outlook.is_neighbor_stranded(now),
             is_unschedulable: self.is_replacement_unschedulable(),

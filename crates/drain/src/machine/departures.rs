@@ -143,6 +143,17 @@ impl Departures {
         self.present().next().is_some()
     }
 
+    /// Returns whether the pod has a claim of another that has left. The replacement of that one cannot mount the volume
+    /// before this pod has left too.
+    pub(super) fn blocks_volume(&self, pod: &Pod) -> bool {
+        let has_left = |other: &&Departure| other.is_gone || other.is_terminating();
+        self.pods.values().filter(has_left).any(|other| {
+            let mut claims = other.pod.claims.iter();
+            other.pod.view.namespace == pod.view.namespace
+                && claims.any(|claim| pod.claims.contains(claim))
+        })
+    }
+
     pub(super) fn has_movable_pods(&self) -> bool {
         self.present()
             .any(|departure| !departure.view.rules.is_pinned)

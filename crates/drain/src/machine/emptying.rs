@@ -43,7 +43,7 @@ pub(super) struct Emptying {
     /// The workloads with a pod whose eviction or handover has started.
     pub(super) moved: BTreeSet<WorkloadId>,
     deregistration: Deregistration,
-    test: EarlierTest,
+    pub(super) test: EarlierTest,
     completion: Option<Completion>,
 }
 

@@ -89,6 +89,7 @@ impl FitCheck {
         if self.has_passed {
             return Ok(());
         }
+        cx.updates.set_failing(name, true);
         Err(Pause::Waiting(waits.into_values().collect()))
     }
 }

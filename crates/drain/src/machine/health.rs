@@ -117,17 +117,19 @@ pub(super) fn describe_symptom(cx: &mut Context<'_>, pod: &Pod) -> String {
         return " (it has failed there)".to_owned();
     }
 
+    if pod.start.has_started {
+        return String::new();
+    }
+
     // No decision depends on the symptom, so a failed request only omits it.
-    let events = (!pod.start.has_started)
-        .then(|| cx.start_events(pod).ok())
-        .flatten();
-    let failure = events.as_ref().and_then(|events| events.failure());
+    let events = cx.start_events(pod).unwrap_or_default();
+    let failure = events.failure();
     failure.map_or_else(String::new, |failure| format!(" ({failure})"))
 }
 
 /// Waits until one maintained node is healthy, according to its latest read.
 pub(super) fn await_node(cx: &mut Context<'_>, name: &str) -> Flow {
-    let mut defects = known_defects(cx)?;
+    let mut defects = status_defects(cx)?;
     defects.retain(|defect| defect.node == name);
     await_none(&defects)
 }
@@ -244,9 +246,22 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     Ok(defects)
 }
 
+/// Returns the [`status_defects`], and the nodes in progress that fail a check after their maintenance.
+fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
+    let mut defects = status_defects(cx)?;
+    for node in cx.updates.failing() {
+        defects.push(NodeDefect {
+            node: node.clone(),
+            description: format!("updated node {node} does not work as before"),
+            workload: None,
+        });
+    }
+    Ok(defects)
+}
+
 /// Returns the [missing control plane nodes](missing_control_plane), and the maintained nodes that have a bad
 /// status, or lack an agent without a [`waiver`].
-fn known_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
+fn status_defects(cx: &mut Context<'_>) -> Flow<Vec<NodeDefect>> {
     let mut defects = missing_control_plane(cx);
     let mut missing_agents = Vec::new();
     for (name, residents) in cx.updates.maintained() {

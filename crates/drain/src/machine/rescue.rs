@@ -58,7 +58,7 @@ impl Rescues {
         for pod in self.stuck_pods(cx) {
             // The next step repeats a request that has failed.
             if matches!(can_be_rescued(cx, &pod), Ok(true)) {
-                self.start(cx, pod);
+                self.start(cx, &pod);
             }
         }
     }
@@ -93,7 +93,7 @@ impl Rescues {
         pods
     }
 
-    fn start(&mut self, cx: &mut Context<'_>, pod: Rc<Pod>) {
+    fn start(&mut self, cx: &mut Context<'_>, pod: &Rc<Pod>) {
         let node = pod.view.node.as_deref().unwrap_or_default();
         let updated: Vec<String> = cx
             .observed
@@ -108,7 +108,7 @@ impl Rescues {
              a node without the update",
             pod.workload,
             pod.name(),
-            health::describe_symptom(cx, &pod)
+            health::describe_symptom(cx, pod)
         );
         if let Some(advice) = health::cordon_suspects(cx, updated) {
             message = format!("{message}. {advice}");
@@ -117,7 +117,7 @@ impl Rescues {
         cx.stop(node, Stop::Failed(message));
 
         let rescue = Rescue {
-            pod: Rc::clone(&pod),
+            pod: Rc::clone(pod),
             since: cx.now,
             stage: Stage::Evicting,
         };

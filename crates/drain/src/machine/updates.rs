@@ -20,6 +20,8 @@ pub(super) struct Updates {
     unhealthy_since: Option<Timestamp>,
     /// Those that this attempt has cordoned, because they did not become healthy.
     broken: BTreeSet<String>,
+    /// Those that fail their test, or no longer fit their pods.
+    failing: BTreeSet<String>,
     proofs: Proofs,
     /// The run moves a pod back to a node without the update.
     has_rescue: bool,
@@ -82,6 +84,18 @@ impl Updates {
 
     pub(super) fn proofs(&self) -> &Proofs {
         &self.proofs
+    }
+
+    pub(super) fn set_failing(&mut self, node: &str, is_failing: bool) {
+        if is_failing {
+            self.failing.insert(node.to_owned());
+        } else {
+            self.failing.remove(node);
+        }
+    }
+
+    pub(super) fn failing(&self) -> &BTreeSet<String> {
+        &self.failing
     }
 
     pub(super) fn note_rescue(&mut self) {

@@ -118,6 +118,7 @@ fn inert_pod(
     let (_, name) = settings.name.split_once('/').unwrap_or_default();
     let spec = PodSpec {
         containers: inert_containers(containers, name),
+        restart_policy: Some("Never".to_owned()),
         affinity,
         service_account_name: source.service_account_name.clone(),
         image_pull_secrets: source.image_pull_secrets.clone(),
@@ -148,7 +149,6 @@ pub(crate) fn own_pod(spec: PodSpec, settings: &Settings<'_>) -> Pod {
         node_name: Some(settings.node.to_owned()),
         active_deadline_seconds: Some(LIFETIME_SECONDS),
         termination_grace_period_seconds: Some(0),
-        restart_policy: Some("Never".to_owned()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         ..spec

@@ -78,7 +78,7 @@ impl Proposal {
             manifest: Box::new(manifest),
             is_dry_run: true,
         };
-        let failure = api::pre_pulls::perform(client, &name, request)
+        let failure = Box::pin(api::pre_pulls::perform(client, &name, request))
             .await
             .err()?;
         Some(format!(

@@ -78,7 +78,7 @@ impl Defect {
             Victims::All => true,
             _ if workload == super::scenario::TEST_POD => false,
             Victims::Half(salt) => {
-                stable_hash(&format!("{salt} {workload}")).as_bytes()[8] % 2 == 0
+                stable_hash(&format!("{salt} {workload}")).as_bytes()[8].is_multiple_of(2)
             }
             Victims::Only(name) => name == workload,
         }

@@ -251,8 +251,8 @@ fn pod_template_can_only_opt_out() {
         ("false", Some("false")),
         ("Auto", None),
     ] {
-        let template = serde_json::json!({"annotations": {HANDOVER_ANNOTATION: value}});
+        let template = serde_json::json!({"annotations": {"belay.dev/handover": value}});
         let template = serde_json::from_value(template).unwrap();
-        assert_eq!(handover(&ObjectMeta::default(), &template), expected);
+        assert_eq!(super::handover(&<_>::default(), &template), expected);
     }
 }

@@ -60,7 +60,13 @@ impl Context<'_> {
             .get(node)
             .is_some_and(|node| !node.is_ready())
         {
-            states.push("NotReady, so repair or delete it");
+            let is_rebooting =
+                self.is_updated(node) && self.run.in_progress.iter().any(|name| name == node);
+            states.push(if is_rebooting {
+                "NotReady"
+            } else {
+                "NotReady, so repair or delete it"
+            });
         }
 
         if states.is_empty() {

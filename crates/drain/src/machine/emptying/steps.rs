@@ -58,7 +58,9 @@ impl Emptying {
         waits.extend(hold(&mut grouped.due, is_pinned, || {
             self.await_clearance(cx)
         })?);
-        let causes_outage = |decision: &PodDecision| decision.causes_outage;
+        let causes_outage = |decision: &PodDecision| {
+            decision.causes_outage && !self.departures.blocks_volume(&decision.pod)
+        };
         waits.extend(hold(&mut grouped.due, causes_outage, || {
             overdue::await_none(cx)?;
             health::await_proof(cx)

@@ -39,10 +39,8 @@ impl NodeRun {
             residents.note_conditions(node);
             self.record.before.profile = Some(node.profile());
         }
-        self.record
-            .before
-            .tests
-            .extend(passed_parts(cx, &self.name));
+        let required = self.emptying.test.required_parts(cx, &self.name);
+        self.record.before.tests.extend(required);
         cx.save(&self.name, &self.record)?;
 
         // The command can delete the Node with its record, so the series must also be stored on its holder.
@@ -141,11 +139,7 @@ impl NodeRun {
 
     /// Waits until the node does what it did before, and only then lets it get pods.
     pub(super) fn await_health(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
-        // A node that an earlier attempt has found broken must be healthy first.
-        if self.is_cordoned && !self.record.cordoned_as_broken && has_pod_without_node(cx) {
-            self.set_cordon(cx, false);
-        }
-
+        self.follow_outages(cx);
         cx.marks(&self.name).await_written()?;
         self.await_residents(cx)?;
         if cx.observed.nodes.is_deleted(&self.name) {
@@ -156,8 +150,13 @@ impl NodeRun {
         cx.read(Request::GetNode(self.name.clone()), freshness)?;
         health::await_node(cx, &self.name)?;
         self.fit.await_fit(cx, &self.name, &self.record.before)?;
-        self.test
-            .await_pass(cx, &self.name, &self.record.before.tests)?;
+        let required = match self.record.before.profile {
+            Some(_) => self.record.before.tests.clone(),
+            // The node was finished, and was then found broken.
+            None => passed_parts(cx, &self.name),
+        };
+        self.test.await_pass(cx, &self.name, &required)?;
+        cx.updates.set_failing(&self.name, false);
 
         if self.is_cordoned || self.record.cordoned_as_broken {
             self.record.cordoned_as_broken = false;
@@ -166,6 +165,28 @@ impl NodeRun {
             return Err(Pause::Pending);
         }
         Ok(self.end_maintenance(cx))
+    }
+
+    /// Uncordons the node early if one of its workloads is down for lack of a node. Cordons it again once it fails a check
+    /// and is no longer needed. A node that an earlier attempt has found broken must be healthy first.
+    fn follow_outages(&mut self, cx: &mut Context<'_>) {
+        let mut workloads = self
+            .record
+            .stranded
+            .iter()
+            .chain(self.record.down_since.keys());
+        let is_needed = workloads.any(|workload| {
+            let outages = cx.run.outages.workloads.get(workload);
+            let mut pods = cx.observed.cache.active_pods(workload);
+            outages.is_some_and(|outages| outages.is_ongoing())
+                && pods.any(|pod| pod.view.unschedulable)
+        });
+
+        if self.is_cordoned && is_needed && !self.record.cordoned_as_broken {
+            self.set_cordon(cx, false);
+        } else if !self.is_cordoned && !is_needed && cx.updates.failing().contains(&self.name) {
+            self.set_cordon(cx, true);
+        }
     }
 
     fn await_residents(&mut self, cx: &mut Context<'_>) -> Flow {
@@ -210,6 +231,7 @@ impl NodeRun {
             }
         }
 
+        cx.updates.set_failing(&self.name, false);
         self.record.before = EarlierState::default();
         self.record.step = Step::Finished;
         self.record.stranded.clear();
@@ -241,13 +263,4 @@ impl NodeRun {
             self.set_cordon(cx, true);
         }
     }
-}
-
-/// Returns whether a workload is down, or lacks its majority, while one of its pods finds no node.
-fn has_pod_without_node(cx: &Context<'_>) -> bool {
-    let outages = cx.run.outages.workloads.iter();
-    outages
-        .filter(|(_, outages)| outages.is_ongoing())
-        .flat_map(|(workload, _)| cx.observed.cache.active_pods(workload))
-        .any(|pod| pod.view.unschedulable)
 }

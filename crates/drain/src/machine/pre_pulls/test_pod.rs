@@ -25,7 +25,7 @@ pub(in crate::machine) struct EarlierTest {
 enum Stage {
     #[default]
     First,
-    /// The first pod has ended early. A full node can have capacity once it is drained.
+    /// The first pod has not passed. The drain can be the cause, and a full node can have capacity afterward.
     Postponed,
     Second,
     Ended,
@@ -38,6 +38,11 @@ pub(in crate::machine) fn passed_parts(cx: &Context<'_>, node: &str) -> TestPart
     passed.cloned().unwrap_or_default()
 }
 
+/// Returns whether these parts have passed only because their node had a copy of the image. Another node can lack that.
+fn needs_copy(passed: &TestParts) -> bool {
+    passed.contains(&TestPart::Container) && !passed.contains(&TestPart::Pull)
+}
+
 impl EarlierTest {
     /// Advances the test without delaying the drain. [`Self::await_result`] reports what it waits for.
     pub(in crate::machine) fn follow(&mut self, cx: &mut Context<'_>, node: &str) {
@@ -46,13 +51,26 @@ impl EarlierTest {
 
     /// Waits for the result, unless a similar node has one. Call it once the other pods have left.
     pub(in crate::machine) fn await_result(&mut self, cx: &mut Context<'_>, node: &str) -> Flow {
-        if self.stage != Stage::Ended && !passed_parts(cx, node).is_empty() {
+        let known = passed_parts(cx, node);
+        let may_lack_image =
+            needs_copy(&known) && !self.trial.passed.contains(&TestPart::Container);
+        if self.stage != Stage::Ended && !known.is_empty() && !may_lack_image {
             self.end(cx, node);
         }
         if self.stage == Stage::Postponed {
             self.stage = Stage::Second;
         }
         self.advance(cx, node)
+    }
+
+    /// Returns what the node must pass after its maintenance.
+    pub(in crate::machine) fn required_parts(&self, cx: &Context<'_>, node: &str) -> TestParts {
+        let known = passed_parts(cx, node);
+        let lacks_image = self.trial.passed.iter().eq([&TestPart::Sandbox]);
+        if needs_copy(&known) && lacks_image {
+            return self.trial.passed.clone();
+        }
+        known
     }
 
     fn advance(&mut self, cx: &mut Context<'_>, node: &str) -> Flow {
@@ -70,7 +88,7 @@ impl EarlierTest {
                 TrialState::Running => {
                     return Err(Pause::waiting("the node is tested before its maintenance"));
                 }
-                TrialState::Interrupted if self.stage == Stage::First => {
+                TrialState::Failing | TrialState::Interrupted if self.stage == Stage::First => {
                     self.trial.delete_pod(cx);
                     self.stage = Stage::Postponed;
                     return Err(Pause::Pending);
@@ -168,10 +186,19 @@ impl LaterTest {
                 self.retry_at = cx.now + RETRY_INTERVAL;
             }
         }
+
+        cx.updates.set_failing(node, true);
+        let failed = required - &self.trial.passed;
+        let cause = self.trial.cause();
+        let advice =
+            if failed.contains(&TestPart::Pull) && self.trial.passed.contains(&TestPart::Sandbox) {
+                ". If the registry is the cause, set --test-image"
+            } else {
+                ""
+            };
         Err(Pause::waiting(format!(
-            "the node fails these parts of its test, which passed before the maintenance: {} ({})",
-            list_at_most(required - &self.trial.passed, 5),
-            self.trial.cause()
+            "the node fails these parts of its test, which passed before the maintenance: {} ({cause}){advice}",
+            list_at_most(failed, 5)
         )))
     }
 

@@ -96,7 +96,10 @@ fn only_a_new_failure_of_the_test_counts() {
             ..Case::default()
         },
         Case {
-            incidents: vec![without_registry.at_setup(), bad_update(Defect::NO_SANDBOX)],
+            incidents: vec![
+                without_registry.clone().at_setup(),
+                bad_update(Defect::NO_SANDBOX),
+            ],
             lines: &["Warning*omitted*ErrImagePull", "exit with 5*pod sandbox"],
             ..stops("sandbox is tested without the image")
         },
@@ -122,6 +125,20 @@ fn only_a_new_failure_of_the_test_counts() {
             ..stops("first pod ends early")
         },
         Case {
+            name: "only the first node has the image",
+            flags: upgrade(),
+            incidents: vec![
+                without_registry.at_setup(),
+                Fault::CopyImage {
+                    workload: TEST_POD,
+                    node: "n1",
+                }
+                .at_setup(),
+            ],
+            summary: &[r#""nodes":["n1"],"parts":["Pull"]"#],
+            ..Case::default()
+        },
+        Case {
             name: "--skip-pre-pull",
             flags: Flags {
                 skip_pre_pull: true,
@@ -129,6 +146,29 @@ fn only_a_new_failure_of_the_test_counts() {
             },
             summary: &[r#""cause":"--skip-pre-pull omits the test""#],
             ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn failed_test_holds_the_other_nodes() {
+    check(&[
+        Case {
+            name: "second node fails in a parallel run",
+            nodes: &["n1", "n2", "n3", "n4"],
+            workloads: vec![web("n3").shutdown(100)],
+            flags: Flags::named(&["n1", "n2", "n3"]).exec(SLEEP).parallel(2),
+            incidents: vec![broken("n2", TRAFFIC).at("--exec starts for n2")],
+            exit_codes: &[5],
+            lines: &["n3 Drained"],
+            absent: &["--exec starts for n3"],
+            ..Case::default()
+        },
+        Case {
+            workloads: vec![database("n1").pinned()],
+            incidents: vec![bad_update(TRAFFIC)],
+            lines: &["n1 Uncordoned", "n1 Cordoned", "the watches restart"],
+            ..stops("node is uncordoned only for its pinned pod")
         },
     ]);
 }

@@ -89,8 +89,9 @@ impl Trial {
             self.tried_at.get_or_insert(cx.now);
         } else if let Ok(events) = cx.start_events(pod) {
             // A pull that hangs leaves the status unchanged.
-            self.passed
-                .extend(events.has_sandbox.then_some(TestPart::Sandbox));
+            if events.has_sandbox {
+                self.passed.insert(TestPart::Sandbox);
+            }
             self.failure = self.failure.take().or(events.failure().map(str::to_owned));
         }
     }
