@@ -1493,7 +1493,7 @@ spec:
     - name: known
       expression: >-
         variables.isNamespace
-        ? {"label": ["belay.dev/ignore"], "annotation": [], "pod template label": [], "pod template annotation": []}
+        ? {"label": ["belay.dev/ignore", "belay.dev/protect"], "annotation": [], "pod template label": [], "pod template annotation": []}
         : {"label": ["belay.dev/surge", "belay.dev/min-ready-seconds"],
         "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost", "belay.dev/accept-findings"],
         "pod template label": [], "pod template annotation": ["belay.dev/restart", "belay.dev/accept-findings"]}
@@ -1518,10 +1518,15 @@ spec:
         , "pod template annotation": variables.versions[0]["pod template annotation"].filter(key, key.matches("^belay([.](dev|io))?/")
         && variables.versions[0]["pod template annotation"][?key] != variables.versions[1]["pod template annotation"][?key])
         }
+    # A pod template can only opt out.
+    - name: optsOut
+      expression: >-
+        string(variables.versions[0]["pod template annotation"][?"belay.dev/handover"].orValue("")).lowerAscii() == "off"
     - name: unknown
       expression: >-
         ["label", "annotation", "pod template label", "pod template annotation"].map(place,
-        variables.changed[place].filter(key, !(key in variables.known[place])).map(key, place + " " + string(key)).join(", "))
+        variables.changed[place].filter(key, !(key in variables.known[place])
+        && !(place == "pod template annotation" && key == "belay.dev/handover" && variables.optsOut)).map(key, place + " " + string(key)).join(", "))
         .filter(text, text != "")
     # The new value of belay.dev/handover in lowercase, or "off" if it is unchanged.
     - name: handover
@@ -1532,7 +1537,7 @@ spec:
     - expression: variables.unknown.size() == 0
       messageExpression: >-
         "belay: ignoring " + variables.unknown.join(", ") + "; check the spelling and location. Belay reads " +
-        (variables.isNamespace ? "only the label belay.dev/ignore on a namespace"
+        (variables.isNamespace ? "only the labels belay.dev/ignore and belay.dev/protect on a namespace"
         : "belay.dev/handover and belay.dev/deletion-cost in the workload's own metadata.annotations")
     - expression: >-
         !("belay.dev/handovers" in variables.changed["annotation"])
@@ -1549,6 +1554,10 @@ spec:
         !variables.isNamespace || !("belay.dev/ignore" in variables.changed["label"])
         || variables.versions[0]["label"]["belay.dev/ignore"] in ["true", "false"]
       message: "belay: the label belay.dev/ignore has no effect unless its value is true, in lowercase"
+    - expression: >-
+        !variables.isNamespace || !("belay.dev/protect" in variables.changed["label"])
+        || variables.versions[0]["label"]["belay.dev/protect"] in ["true", "false"]
+      message: "belay: the label belay.dev/protect has no effect unless its value is true, in lowercase"
 ---
 # Source: belay/templates/admission/limits.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -16,12 +16,14 @@ const FIXED_SEEDS: Range<u64> = 0..140;
 const RARE_SEEDS: &[u64] = &[
     173,     // A control plane node gets a successor.
     201,     // A pre-pull fails.
-    238,     // An update breaks the network.
+    321,     // A command is interrupted.
     448,     // A finished node fails.
     450,     // A Job ends during a handover.
-    594,     // A broken node is repaired.
+    592,     // A stop follows a pinned pod's eviction.
+    961,     // A pod returns to a node without the update, and the broken node is repaired.
+    1065,    // An update breaks the network.
     1094,    // The command deletes every Node that has a record.
-    1614,    // A stop follows a pinned pod's eviction.
+    1330,    // A pod no longer fits its node.
     2398,    // An agent fails after the uncordon.
     2519,    // A wait that a stall ends does not queue its node again.
     2632,    // Another run claims the node first.
