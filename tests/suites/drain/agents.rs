@@ -40,7 +40,7 @@ fn unready_daemon_set_pod_keeps_the_second_node_from_starting() {
             &format!("DaemonSet/{}/agent is not ready again", ns.name()),
         )
         .await?;
-        run.event("Uncordoned", &nodes[0]).await?;
+        ensure!(is_cordoned(ns, &nodes[0]).await?, "{run}");
         run.process.terminate();
         run.exits_with(130).await?;
         ensure!(
