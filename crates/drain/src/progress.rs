@@ -80,8 +80,10 @@ pub(crate) struct Series {
     pub(crate) closed_at_start: ClosedBudgets,
     /// What has passed before a maintenance, by [`Node::kind`](crate::node::Node::kind).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) passed_tests: BTreeMap<String, TestParts>,
+    pub(crate) passed_tests: PassedTests,
 }
+
+pub(crate) type PassedTests = BTreeMap<String, TestParts>;
 
 /// For each workload of `--override-budget`, the budgets that could never open at the start of the first attempt with that
 /// flag. No attempt overrides another budget.
@@ -262,6 +264,25 @@ pub(crate) fn recorded_control_plane(nodes: &[ObjectMeta], now: Timestamp) -> BT
         .map(|record| record.series.control_plane)
         .max_by_key(BTreeSet::len)
         .unwrap_or_default()
+}
+
+/// Returns what had passed before the updates that have not proven themselves. Another command, such as a rollback, must
+/// not take their damage for the node's usual state.
+pub(crate) fn tests_before_unproven_updates(nodes: &[ObjectMeta], now: Timestamp) -> PassedTests {
+    let unproven = nodes
+        .iter()
+        .filter_map(Record::read)
+        .filter(|record| now.duration_since(record.updated_at) < RESUMABLE_FOR)
+        .filter(|record| {
+            record.cordoned_as_broken
+                || (record.has_started_command() && record.step < Step::Finished)
+        });
+
+    let mut passed = PassedTests::new();
+    for (kind, parts) in unproven.flat_map(|record| record.series.passed_tests) {
+        passed.entry(kind).or_default().extend(parts);
+    }
+    passed
 }
 
 /// Returns the nodes that unfinished runs of other commands have finished. The user may have meant to continue one.

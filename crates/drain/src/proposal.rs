@@ -65,6 +65,8 @@ pub struct Proposal {
     pub(crate) newest_node: Option<Timestamp>,
     /// The control plane nodes that are Ready now, or those that an unfinished run has recorded if they are more.
     pub(crate) ready_control_plane: BTreeSet<String>,
+    /// What has passed in the unfinished runs of any command.
+    pub(crate) passed_tests: progress::PassedTests,
 }
 
 /// Returns whether the finding may disappear when a starting pod is ready.
@@ -186,6 +188,7 @@ impl Proposal {
                 node_names(all_nodes, Node::is_ready_control_plane),
                 BTreeSet::len,
             ),
+            passed_tests: progress::tests_before_unproven_updates(&nodes, now),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: BTreeMap::new(),
             closed_at_start,

@@ -243,6 +243,15 @@ pub(crate) struct RequestError {
 }
 
 impl RequestError {
+    /// Returns why the pod `NAMESPACE/NAME` was not created.
+    pub(crate) fn creation_cause(&self, pod: &str) -> String {
+        if self.kind != ErrorKind::Gone {
+            return self.first_line().to_owned();
+        }
+        let (namespace, _) = pod.split_once('/').unwrap_or_default();
+        format!("namespace {namespace} does not exist, or is being deleted")
+    }
+
     /// Returns whether the request can succeed later. The permissions were checked before the run.
     pub(crate) fn is_transient(&self) -> bool {
         self.kind != ErrorKind::Rejected

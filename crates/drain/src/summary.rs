@@ -286,7 +286,8 @@ impl Summary {
         if !self.unhealthy.is_empty() {
             page.paragraph(
                 0,
-                "Repair the unhealthy nodes, and then run the same command.",
+                "Repair the unhealthy nodes and the update, and then run the same command. It does not repeat --exec \
+                 for those nodes, and applies it to the next one.",
             );
         }
     }

@@ -9,7 +9,7 @@ use super::marks::Marks;
 use super::outages::OutageLog;
 use super::replacements::Replacements;
 use crate::event::EventKind;
-use crate::progress::{EarlierRun, Series};
+use crate::progress::{EarlierRun, PassedTests, Series};
 use crate::proposal::Proposal;
 use crate::protocol::Stop;
 use crate::summary::Summary;
@@ -101,6 +101,11 @@ fn series(proposal: &Proposal, run_id: &str) -> Series {
         None => Series {
             command: proposal.options.digest(),
             id: run_id.to_owned(),
+            passed_tests: if proposal.options.start_over {
+                PassedTests::new()
+            } else {
+                proposal.passed_tests.clone()
+            },
             ..Series::default()
         },
     };

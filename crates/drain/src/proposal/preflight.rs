@@ -83,7 +83,7 @@ impl Proposal {
             .err()?;
         Some(format!(
             "Belay cannot test the nodes, so a bad update can reach all of them: {}. Check --test-image and --test-namespace",
-            failure.first_line()
+            failure.creation_cause(&name)
         ))
     }
 

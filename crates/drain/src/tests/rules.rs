@@ -169,7 +169,8 @@ impl Referee {
         skipped: &BTreeMap<String, String>,
         model: &Model,
     ) {
-        if flags.start_over || self.selected.is_empty() || self.has_lost_records(model) {
+        let is_other_run = flags.start_over || flags.nodes != self.flags.nodes;
+        if is_other_run || self.selected.is_empty() || self.has_lost_records(model) {
             let names = model.nodes.iter().map(|node| node.name.clone());
             self.selected = names
                 .filter(|name| flags.nodes.is_empty() || flags.nodes.contains(&name.as_str()))

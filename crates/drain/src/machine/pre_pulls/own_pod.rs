@@ -143,13 +143,7 @@ impl OwnPod {
             Ok(_) => return Err(Pause::wrong_reply()),
             // The response to an earlier request was lost.
             Err(failure) if failure.kind == ErrorKind::Conflict && !is_dry_run => None,
-            Err(failure) if failure.kind == ErrorKind::Gone => {
-                let (namespace, _) = self.name.split_once('/').unwrap_or_default();
-                Some(format!(
-                    "namespace {namespace} does not exist, or is being deleted"
-                ))
-            }
-            Err(failure) => Some(failure.first_line().to_owned()),
+            Err(failure) => Some(failure.creation_cause(&self.name)),
         };
 
         if objection.is_none() {

@@ -122,8 +122,8 @@ impl EarlierTest {
 
         let cause = self.trial.cause();
         let message = format!(
-            "these parts of the node's test fail before the maintenance, and are omitted: {} ({cause}). To test them, \
-             set --test-image or --test-namespace",
+            "these parts of the node's test fail before the maintenance, and are omitted: {} ({cause}). A bad update \
+             can break them unnoticed. If the image or a policy is the cause, change --test-image or --test-namespace",
             list_at_most(&missing, 5)
         );
         cx.warn(node, message);
@@ -190,12 +190,15 @@ impl LaterTest {
         cx.updates.set_failing(node, true);
         let failed = required - &self.trial.passed;
         let cause = self.trial.cause();
-        let advice =
-            if failed.contains(&TestPart::Pull) && self.trial.passed.contains(&TestPart::Sandbox) {
-                ". If the registry is the cause, set --test-image"
-            } else {
-                ""
-            };
+        let has_sandbox = self.trial.passed.contains(&TestPart::Sandbox);
+        let needs_image = failed.contains(&TestPart::Pull) || failed.contains(&TestPart::Container);
+        let advice = if self.trial.is_denied {
+            ". The pod has not reached the node, so check --test-namespace"
+        } else if has_sandbox && needs_image {
+            ". If the image or its registry is the cause, change --test-image"
+        } else {
+            ""
+        };
         Err(Pause::waiting(format!(
             "the node fails these parts of its test, which passed before the maintenance: {} ({cause}){advice}",
             list_at_most(failed, 5)

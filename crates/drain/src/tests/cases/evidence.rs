@@ -311,3 +311,23 @@ fn earlier_cordon_remains_unless_the_node_is_named() {
         },
     ]);
 }
+
+#[test]
+fn another_command_does_not_waive_the_test_that_a_node_has_failed() {
+    let rollback = Flags::named(&["n1"]).exec(SLEEP);
+    let case = |name, start_over, exit_codes| Case {
+        name,
+        flags: upgrade(),
+        incidents: vec![bad_update(TRAFFIC)],
+        reruns: vec![Flags {
+            start_over,
+            ..rollback.clone()
+        }],
+        exit_codes,
+        ..Case::default()
+    };
+    check(&[
+        case("rollback fails", false, &[5, 5]),
+        case("--start-over forgets the test", true, &[5, 0]),
+    ]);
+}

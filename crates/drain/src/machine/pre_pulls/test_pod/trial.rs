@@ -30,6 +30,8 @@ pub(super) struct Trial {
     pub(super) passed: TestParts,
     /// What the API server or the kubelet has reported about the latest pod.
     pub(super) failure: Option<String>,
+    /// The API server has rejected the latest pod.
+    pub(super) is_denied: bool,
 }
 
 impl Trial {
@@ -44,6 +46,7 @@ impl Trial {
         let own = self.pod.get_or_insert_with(|| new_pod(cx, node, wanted));
         let state = own.advance(cx)?;
         let is_new = own.is_new(cx);
+        self.is_denied = matches!(state, PodState::Rejected(_));
 
         let state = match state {
             PodState::Active(pod) => {
@@ -101,7 +104,8 @@ impl Trial {
         match &self.failure {
             Some(failure) => failure.clone(),
             None if self.passed.contains(&TestPart::Container) => {
-                "the readiness probe of the test pod fails".to_owned()
+                "the test pod cannot connect to the Service kubernetes, or cannot resolve its name"
+                    .to_owned()
             }
             None => "the test pod does not start".to_owned(),
         }
