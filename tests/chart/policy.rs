@@ -212,7 +212,7 @@ fn only_dry_runs_reach_the_webhook_in_excluded_namespaces() {
         .find(|hook| hook["name"] == DRY_RUN)
         .expect("the dry-run entry");
     for (namespace, expected) in [
-        ("kube-system", true),
+        ("kube-system", false),
         ("istio-system", true),
         (NAMESPACE, false),
         ("shop", false),

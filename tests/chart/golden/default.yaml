@@ -1128,35 +1128,6 @@ webhooks:
         - key: belay.dev/ignore
           operator: NotIn
           values: ["true"]
-  # Matches only dry runs in excluded namespaces, so that a dry-run drain warns about an opt-in that has no effect there.
-  - name: dry-run.hold.belay.dev
-    admissionReviewVersions: [v1]
-    clientConfig:
-      service:
-        name: belay-webhook
-        namespace: "belay-system"
-        path: /validate/eviction
-        port: 443
-    rules:
-      - apiGroups: [""]
-        apiVersions: [v1]
-        resources: [pods/eviction]
-        operations: [CREATE]
-        scope: Namespaced
-    matchPolicy: Equivalent
-    sideEffects: NoneOnDryRun
-    failurePolicy: Ignore
-    timeoutSeconds: 3
-    namespaceSelector:
-      matchExpressions:
-        - key: kubernetes.io/metadata.name
-          operator: In
-          values:
-            - kube-system
-    matchConditions:
-      # `kubectl drain --dry-run=server` sets the dry run only in the Eviction's deleteOptions.
-      - name: belay.dev/dry-run
-        expression: request.?dryRun.orValue(false) || size(object.?deleteOptions.?dryRun.orValue([])) > 0
 ---
 # Source: belay/templates/admission/limits.yaml
 # RBAC grants permissions on whole objects. This policy restricts Belay's ServiceAccounts to the writes that Belay makes.

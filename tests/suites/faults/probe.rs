@@ -313,7 +313,7 @@ fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
         ] {
             ensure!(!did_reach, "{case} reached the canary");
         }
-        // In kube-system, the eviction handler receives dry runs, including those of kubectl drain, and nothing else.
+        // In an excluded namespace, the eviction handler receives dry runs, including those of kubectl drain, and nothing else.
         let dry_run = json!({ "deleteOptions": { "dryRun": ["All"] } });
         for (query, overrides, expected) in [
             ("", json!({}), false),
@@ -321,7 +321,7 @@ fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
             ("?dryRun=All", json!({}), true),
         ] {
             let before = excluded_reviews(belay).await?;
-            reaches_canary("kube-system", query, json!({}), overrides.clone()).await?;
+            reaches_canary("kube-public", query, json!({}), overrides.clone()).await?;
             ensure!(
                 (excluded_reviews(belay).await? > before) == expected,
                 "{query} {overrides}"

@@ -34,7 +34,8 @@ fn values() -> anyhow::Result<Value> {
     let mut values = busy_support::values()?;
     merge(
         &mut values,
-        &json!({ "controller": { "leaderElection": election }, "probe": { "interval": "5s" } }),
+        &json!({ "controller": { "leaderElection": election }, "probe": { "interval": "5s" },
+            "evictionHold": { "excludedNamespaces": ["kube-public"] } }),
     );
     Ok(values)
 }

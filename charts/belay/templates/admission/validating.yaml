@@ -99,7 +99,8 @@ webhooks:
       {{- toYaml . | nindent 6 }}
     {{- end }}
   {{- end }}
-  {{- $excluded := without (include "belay.excludedNamespaces" . | fromJsonArray) .Release.Namespace }}
+  {{- /* GKE reports a webhook that selects kube-system as unsafe, even if it fails open (hashicorp/vault-helm#976). */}}
+  {{- $excluded := without (include "belay.excludedNamespaces" . | fromJsonArray) .Release.Namespace "kube-system" }}
   {{- if and .Values.evictionHold.enabled $excluded (not .Values.scope.namespaces) }}
   # Matches only dry runs in excluded namespaces, so that a dry-run drain warns about an opt-in that has no effect there.
   - name: dry-run.hold.belay.dev
