@@ -397,6 +397,11 @@ pub const SIGNALS: &[Signal] = &[
         ),
     ),
     taint(
+        "autoscaling.gke.io/defrag-candidate",
+        "GKE",
+        "GoogleCloudPlatform/cluster-autoscaler, HardTaint of its defragmentation",
+    ),
+    taint(
         "remediator.kubernetes.azure.com/unschedulable",
         "AKS",
         "AKS documentation, node-auto-drain",
