@@ -156,6 +156,15 @@ fn attached_disk_serves_one_node() {
             ..Case::default()
         },
         Case {
+            name: "only the volume is ReadWriteMany",
+            objects: guarded(volume(
+                "ReadWriteOnce",
+                &json!({"csi": {"driver": DISK}, "accessModes": ["ReadWriteOnce", "ReadWriteMany"]}),
+            )),
+            expected: &[],
+            ..Case::default()
+        },
+        Case {
             name: "the driver needs no attachment",
             objects: guarded([exclusive(), driver(DISK, false)].concat()),
             expected: &[],

@@ -71,7 +71,7 @@ impl VolumeResolver<'_> {
     ) {
         if let Some(users) = self.users.get(&key)
             && !users.are_ready_on_several_nodes
-            && !is_for_many_nodes(claim)
+            && !self.allows_multi_attach(claim)
             && self.needs_attachment(&claim.spec.volume_name)
         {
             pod.disks.push(Disk {
@@ -79,6 +79,14 @@ impl VolumeResolver<'_> {
                 users: users.pods.as_slice().into(),
             });
         }
+    }
+
+    /// The volume's access modes decide, and not the claim's (`pkg/volume/util/util.go`, `IsMultiAttachAllowed`).
+    fn allows_multi_attach(&self, claim: &PersistentVolumeClaim) -> bool {
+        let volume = self.storage.volumes.get(claim.spec.volume_name.as_str());
+        let mut modes = volume.iter().flat_map(|volume| &volume.spec.access_modes);
+        // A volume has all modes of its claim, but the input can omit them.
+        is_for_many_nodes(claim) || modes.any(|mode| mode.ends_with("Many"))
     }
 
     fn needs_attachment(&self, volume: &str) -> bool {
