@@ -53,7 +53,7 @@ impl From<EvictionClient> for ClientSettings {
         Self {
             name: client,
             title: client.evictor.name.to_owned(),
-            surge: client.strategy.surge,
+            surge: client.strategy.surge.round_up(1),
             parallel: 1,
             timeout_seconds,
             forces: client.strategy.forces && timeout_seconds.is_some(),
@@ -91,10 +91,7 @@ impl Drain {
     }
 
     pub(crate) fn has_surge(&self) -> bool {
-        match self.surge {
-            Some(surge) => !surge.is_zero(),
-            None => self.client.strategy.surge > 0,
-        }
+        !self.surge.unwrap_or(self.client.strategy.surge).is_zero()
     }
 
     /// Returns the client's defaults with the overrides of the query.
@@ -103,16 +100,19 @@ impl Drain {
         let defaults = ClientSettings::from(self.client);
         let selected = model.targets().len() as u32;
 
+        let requested_surge = self.surge.unwrap_or(strategy.surge).round_up(selected);
         let parallel = match self.parallel {
             Some(count) => count.round_up(selected),
             None if strategy.uses_node_pools => model.concurrent_drifts(),
+            None if strategy.drains_per_surge_node => requested_surge,
             None => 1,
         };
         let parallel = parallel.clamp(1, selected.max(1));
-        let surge = match self.surge {
-            Some(count) => count.round_up(selected),
+        let surge = if self.surge.is_none() && self.has_surge() {
             // A client that replaces nodes adds one for each drain.
-            None => defaults.surge * parallel,
+            parallel
+        } else {
+            requested_surge
         };
         let timeout_seconds = self
             .timeout_seconds

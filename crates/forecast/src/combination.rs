@@ -8,7 +8,7 @@ use belay_core::wording::counted;
 use belay_plan_types::{Warning, WarningReason};
 
 use crate::harm;
-use crate::report::{Finding, Forecast, ForecastResult, Severity, WorkloadId};
+use crate::report::{Finding, Forecast, ForecastResult, Impact, Severity, WorkloadId};
 
 impl Forecast {
     /// Returns one forecast in which the clients drain their nodes one after another. `None` if there is no forecast.
@@ -78,11 +78,8 @@ fn sum(first: Option<u64>, second: Option<u64>) -> Option<u64> {
 
 /// A handover keeps a workload available only if it does so with every client.
 fn withdraw_partial_handovers(findings: &mut [Finding]) {
-    let unprotected: BTreeSet<WorkloadId> = findings
-        .iter()
-        .filter(|finding| finding.severity <= Severity::Downtime && !finding.impact.is_preventable)
-        .map(|finding| finding.workload.clone())
-        .collect();
+    let unprotected = workloads_without(findings, |impact| impact.is_preventable);
+    let uncovered = workloads_without(findings, |impact| impact.is_preventable_by_default);
 
     for finding in findings {
         if unprotected.contains(&finding.workload) {
@@ -90,7 +87,19 @@ fn withdraw_partial_handovers(findings: &mut [Finding]) {
             finding.impact.is_preventable = false;
             finding.impact.is_preventable_by_drain = false;
         }
+        if uncovered.contains(&finding.workload) {
+            finding.impact.is_preventable_by_default = false;
+        }
     }
+}
+
+/// Returns the workloads with a `Blocked` or `Downtime` finding that lacks this property.
+fn workloads_without(findings: &[Finding], property: fn(&Impact) -> bool) -> BTreeSet<WorkloadId> {
+    findings
+        .iter()
+        .filter(|finding| finding.severity <= Severity::Downtime && !property(&finding.impact))
+        .map(|finding| finding.workload.clone())
+        .collect()
 }
 
 /// Keeps the worst finding of each workload and reason, with the nodes of all.

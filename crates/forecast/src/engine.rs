@@ -89,6 +89,7 @@ pub fn forecast(
     }
 
     forecast.input.missing_pods.clone_from(&facts.missing_pods);
+    fixes::safe(&facts.belay_namespace).clone_into(&mut forecast.input.belay_namespace);
     forecast.input.is_assumed = facts.is_cluster_assumed;
     forecast.warnings.extend(input_warnings);
     add_warnings(&mut forecast, &simulation, &facts, &model);

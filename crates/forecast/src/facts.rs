@@ -21,6 +21,8 @@ pub const OPT_IN: &str = "Auto";
 pub struct Facts {
     /// Whether Belay's decisions apply.
     pub belay: BelayState,
+    /// The namespace in which Belay runs, or would be installed.
+    pub belay_namespace: String,
     /// The client is `belay drain`. The forecast sets this from its query.
     pub is_standalone: bool,
     /// The client supports `--surge`. The forecast sets this too.
@@ -139,6 +141,8 @@ pub struct Workload {
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     /// If two copies of its pod can do harm, it is set only together with [`Self::has_opted_in`].
     pub opt_in: Option<HandoverFacts>,
+    /// Set if the webhook does not hold the workload's pods, but would if the default policy were enabled.
+    pub default_policy: Option<HandoverFacts>,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
     pub standalone: Option<Result<HandoverFacts, String>>,

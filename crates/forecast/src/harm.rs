@@ -1,8 +1,6 @@
-//! Orders findings by the harm that they do, and decides which of them a summary can fold.
+//! Orders findings by the harm that they do.
 //!
 //! Lost data precedes downtime. Within a severity, what the whole cluster needs comes first, and then the longest expected outage.
-//! A summary folds the platform's workloads that recover, and restarts of up to a minute of workloads without a
-//! Service. It never folds the downtime of DNS or a lost quorum.
 
 use std::cmp::Reverse;
 
@@ -10,10 +8,7 @@ use belay_core::managers::ManagerKind;
 use belay_core::quorum;
 
 use crate::facts::Workload;
-use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Role, Severity};
-
-/// The longest downtime that counts as a short restart.
-const SHORT_RESTART_SECONDS: u64 = 60;
+use crate::report::{Finding, FindingReason, Harm, Impact, Role, Severity};
 
 impl Impact {
     /// `downtime` is the finding's longest shortage in seconds: 0 if it has none, and `None` if one does not end.
@@ -31,29 +26,22 @@ impl Impact {
         let role = role(workload, reason, severity);
         let seconds = downtime.unwrap_or(0);
 
-        let is_platform = workload.has_manager(ManagerKind::Platform);
-        let is_short = harm == Harm::Other
-            && role == Role::Other
-            && reason == FindingReason::NoReplicaLeft
-            && seconds <= SHORT_RESTART_SECONDS;
         let has_quorum = workload.is_stateful_set()
             && quorum::majority(workload.replicas.unwrap_or(0) as usize).is_some();
         let loses_quorum = reason == FindingReason::QuorumLost
             || (has_quorum && reason.implies(FindingReason::QuorumLost));
 
-        let fold = match severity {
-            Severity::Downtime if loses_quorum => Fold::Never,
-            Severity::Blocked | Severity::Downtime if workload.is_cluster_dns => Fold::Never,
-            Severity::Downtime if is_platform && harm != Harm::Endless => Fold::Platform,
-            Severity::Downtime if is_short => Fold::ShortRestart,
-            _ => Fold::IfCrowded,
-        };
+        let is_platform_restart = workload.has_manager(ManagerKind::Platform)
+            && severity == Severity::Downtime
+            && harm != Harm::Endless
+            && !loses_quorum
+            && !workload.is_cluster_dns;
 
         Self {
             harm,
             role,
             seconds,
-            fold,
+            is_platform_restart,
             ..Self::default()
         }
     }

@@ -48,7 +48,7 @@ pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
     AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Estimate, Finding,
-    FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location,
+    FindingReason, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location,
     LongestWait, MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover,
     PlannedPod, PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
 };

@@ -20,7 +20,7 @@ pub use self::estimate::Estimate;
 pub use self::handovers::{
     BudgetOverrides, Handovers, PlannedHandover, PlannedPod, PlannedPrePull,
 };
-pub use self::impact::{Course, Fold, Harm, Impact, Role};
+pub use self::impact::{Course, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
@@ -402,6 +402,10 @@ pub struct Finding {
     pub fix: String,
     /// Whether Belay applied the fix to its copy of the cluster, the finding disappeared, and neither a loss of stored data nor a finding of the same or a higher severity appeared. Otherwise the fix has only comments.
     pub fix_verified: bool,
+    /// The advice that the finding had before any trial, without the comment about the workload's manager. Many
+    /// workloads share it.
+    #[serde(skip)]
+    pub advice: String,
     /// A few words for a verified fix, such as `a second replica and a budget`.
     #[serde(skip)]
     pub fix_title: Option<String>,
@@ -497,6 +501,7 @@ impl Finding {
             source: None,
             related: Vec::new(),
             message,
+            advice: fix.clone(),
             fix,
             impact: Impact::default(),
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::ZONE;
+use belay_core::wording::{MAX_SHOWN, list_at_most};
 use belay_decide::evictors::Upgrade;
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
@@ -141,6 +142,9 @@ pub(crate) fn forecast_drains(
             &mut findings,
         ));
     }
+    if drain.client.strategy.rejects_zero_unavailable {
+        warnings.extend(closed_min_available(inventory));
+    }
     if client.surge > 0 && afterward == Afterward::Returns {
         warnings.extend(zone_of_surge_node(inventory));
     }
@@ -193,6 +197,28 @@ fn run_standalone(
     }
 }
 
+/// Returns the warning that AKS has also rejected an upgrade for a closed `minAvailable` (Azure/AKS#4805, #4860).
+fn closed_min_available(inventory: &Inventory<'_>) -> Option<Warning> {
+    let closed: BTreeSet<String> = inventory
+        .pods()
+        .flat_map(|pod| inventory.budgets.of(pod))
+        .filter(|budget| inventory.is_closed(**budget))
+        .map(|budget| &inventory.budget(*budget).object)
+        .filter(|object| object.spec.min_available.is_some())
+        .map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
+        .collect();
+    if closed.is_empty() {
+        return None;
+    }
+
+    let message = format!(
+        "AKS is assumed to start, although minAvailable allows no eviction in PodDisruptionBudget {}. In 2025, AKS \
+         rejected some such upgrades with UnsatisfiablePDB.",
+        list_at_most(&closed, MAX_SHOWN)
+    );
+    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(closed))
+}
+
 /// Returns what the client does with a node that it has drained.
 fn after_drain(drain: &Drain, client: &ClientSettings) -> Afterward {
     let strategy = drain.client.strategy;
@@ -200,7 +226,7 @@ fn after_drain(drain: &Drain, client: &ClientSettings) -> Afterward {
         Afterward::Returns
     } else if client.surge > 0 || strategy.scales_down {
         Afterward::Deleted
-    } else if matches!(drain.nodes, NodeSelection::Named(_)) {
+    } else if matches!(drain.nodes, NodeSelection::Named(_)) && !strategy.uncordons_each_node() {
         Afterward::Cordoned
     } else {
         Afterward::Returns

@@ -9,6 +9,7 @@ mod fixes;
 mod grace;
 mod guarantees;
 mod holds;
+mod managed_upgrades;
 mod markers;
 mod members;
 mod node_pools;

@@ -334,6 +334,7 @@ impl<'a> FactsBuilder<'a> {
 
         let mut facts = Facts {
             belay: installation.state,
+            belay_namespace: installation.namespace.clone(),
             workloads,
             pods: self.pods,
             warnings,

@@ -167,11 +167,6 @@ impl Page {
         self.prose("  - ", text, None);
     }
 
-    /// Writes a list item that is wrapped only if the terminal is too narrow for it.
-    pub fn bullet_line(&mut self, text: &str) {
-        self.hanging("  - ", text, None, self.width);
-    }
-
     /// Writes a line in the error color.
     pub fn problem(&mut self, text: &str) {
         self.wrapped(0, text, Some(Tone::Bad));

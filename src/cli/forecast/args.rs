@@ -21,7 +21,7 @@ use crate::cli::{LogArgs, UsageError};
 pub(in crate::cli) struct ForecastArgs {
     /// Nodes to drain, in this order, or with --outage the nodes or zones to lose together.
     ///
-    /// The drained nodes remain cordoned.
+    /// The drained nodes remain cordoned, unless the client replaces or uncordons them.
     #[arg(value_name = "NAME", conflicts_with_all = ["node_pools", "selector", "all"])]
     names: Vec<String>,
     /// Drain the nodes of this NodePool or node group.
@@ -56,8 +56,8 @@ pub(in crate::cli) struct ForecastArgs {
     surge: Option<IntOrPercent>,
     /// Number or percentage of nodes that are drained concurrently.
     ///
-    /// A percentage refers to the selected nodes. Defaults to 1, and for Karpenter to what the NodePool's budgets
-    /// allow.
+    /// A percentage refers to the selected nodes. Defaults to 1, for AKS and GKE to --surge, and for Karpenter to
+    /// what the NodePool's budgets allow.
     #[arg(long, value_name = "NODES", value_parser = parse_positive_count, conflicts_with = "outage")]
     parallel: Option<IntOrPercent>,
     /// How long the eviction client waits for one node, such as 20m.

@@ -1,11 +1,12 @@
 //! The description of one eviction client.
 //!
 //! The default surges come from the EKS user guide (`managed-node-update-behavior`), GKE's
-//! `node-pool-upgrade-strategies`, AKS's `upgrade-aks-node-pools-rolling` (another Azure reference specifies 10%),
+//! `node-pool-upgrade-strategies`, Azure/AKS `CHANGELOG.md` (10% since Kubernetes 1.32),
 //! Karpenter's `concepts/disruption.md` and Cluster API's `api/v1beta1/machinedeployment_types.go`.
 
 use std::time::Duration;
 
+use belay_core::IntOrPercent;
 use belay_core::eviction::ClientRules;
 
 use crate::client_order::ClientOrder;
@@ -65,15 +66,17 @@ pub struct DrainStrategy {
     /// The annotations of the nodes that the client upgrades, if they have no such label.
     pub node_annotations: &'static [&'static str],
     /// The number of new nodes that join before the nodes that they replace are drained.
-    pub surge: u32,
+    pub surge: IntOrPercent,
+    /// The client drains as many nodes together as it surges.
+    pub drains_per_surge_node: bool,
     /// The longest interval between retries of a denied eviction. If it is not documented, kubectl's is assumed.
     pub retry_seconds: u32,
     /// The client removes the remaining pods after its timeout.
     pub forces: bool,
     /// The client follows the settings of Karpenter's NodePools and NodeClaims.
     pub uses_node_pools: bool,
-    /// The client does not start if a budget allows no eviction even with all its pods healthy.
-    pub rejects_closed_budgets: bool,
+    /// The client does not start if a budget has `maxUnavailable: 0`.
+    pub rejects_zero_unavailable: bool,
     pub cordons: Cordons,
     /// What happens to a drained node if there are surge nodes.
     pub upgrade: Upgrade,
@@ -92,6 +95,11 @@ impl DrainStrategy {
     /// Returns whether the client can be combined with surge nodes.
     pub fn can_surge(&self) -> bool {
         !self.is_standalone && !self.scales_down
+    }
+
+    /// Returns whether the client returns each node to service, even one that the user has named.
+    pub fn uncordons_each_node(&self) -> bool {
+        self.surge.is_zero() && self.cordons == Cordons::OneByOne
     }
 }
 

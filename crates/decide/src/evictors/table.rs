@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use belay_core::eviction::{ClientRules, Marker};
-use belay_core::{annotations, labels, node_group, node_pool};
+use belay_core::{IntOrPercent, annotations, labels, node_group, node_pool};
 
 use super::evictor::{
     Cordons, DrainStrategy, Evictor, Predictor, RetryLimit, ScaleUpExemption, StuckPods, Upgrade,
@@ -43,11 +43,12 @@ const fn in_place(flag: &'static str) -> DrainStrategy {
         flag,
         node_label: None,
         node_annotations: &[],
-        surge: 0,
+        surge: IntOrPercent::Int(0),
+        drains_per_surge_node: false,
         retry_seconds: 5,
         forces: false,
         uses_node_pools: false,
-        rejects_closed_budgets: false,
+        rejects_zero_unavailable: false,
         cordons: Cordons::OneByOne,
         upgrade: Upgrade::Replace,
         stuck_pods: StuckPods::Waits,
@@ -61,7 +62,7 @@ const fn in_place(flag: &'static str) -> DrainStrategy {
 /// A client that adds one new node before it drains an old one.
 const fn replacing(flag: &'static str) -> DrainStrategy {
     DrainStrategy {
-        surge: 1,
+        surge: IntOrPercent::Int(1),
         ..in_place(flag)
     }
 }
@@ -185,10 +186,13 @@ pub(super) const AKS_UPGRADE: Evictor = Evictor {
     when_denied: "retries, then fails the upgrade and handles the node according to undrainableNodeBehavior",
     source: "Azure REST API, AgentPoolUpgradeSettings.drainTimeoutInMinutes; Azure/AKS#4306",
     explain: Some(Predictor::Drain),
-    // The error is `UnsatisfiablePDB` (Azure/AKS#4860, #5125).
     forecast: Some(DrainStrategy {
+        surge: IntOrPercent::Percent(10),
+        // MicrosoftDocs/azure-aks-docs, `articles/aks/upgrade-aks-node-pools-rolling.md`
+        drains_per_surge_node: true,
         upgrade: Upgrade::Reimage,
-        rejects_closed_budgets: true,
+        // MicrosoftDocs/SupportArticles-docs, `azure-kubernetes/error-codes/unsatisfiablepdb-error.md`
+        rejects_zero_unavailable: true,
         node_label: Some(labels::AKS_AGENT_POOL),
         ..replacing("aks")
     }),
@@ -204,6 +208,8 @@ pub(super) const GKE_UPGRADE: Evictor = Evictor {
     explain: Some(Predictor::Drain),
     forecast: Some(DrainStrategy {
         forces: true,
+        // GKE's API reference, `UpgradeSettings`
+        drains_per_surge_node: true,
         node_label: Some(labels::GKE_NODE_POOL),
         ..replacing("gke")
     }),

@@ -68,8 +68,27 @@ impl Trial<'_> {
         for change in changes {
             change_budgets(&mut inventory, change);
         }
-        inventory.count_budgets();
+        self.simulate(inventory, outcome)
+    }
 
+    /// Simulates the cluster with the default policy enabled.
+    pub(super) fn run_with_default_policy(&self) -> Result<Outcome, NotFound> {
+        let mut facts = self.facts.clone();
+        for pod in &mut facts.pods {
+            if pod.is_ready && !pod.is_terminating && pod.handover.is_none() {
+                pod.handover = facts.workloads[pod.workload].default_policy;
+            }
+        }
+        self.simulate(Inventory::new(self.original.model, facts), Outcome::new())
+    }
+
+    /// Adds the findings of a simulation to `outcome`.
+    fn simulate(
+        &self,
+        mut inventory: Inventory<'_>,
+        mut outcome: Outcome,
+    ) -> Result<Outcome, NotFound> {
+        inventory.count_budgets();
         for finding in self.simulation.run(&inventory)?.findings {
             outcome
                 .entry(finding.workload)

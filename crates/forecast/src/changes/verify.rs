@@ -15,7 +15,7 @@ use super::render::{alternative, opt_in, render, title};
 use super::trial::{Outcome, Trial};
 use crate::fixes::comment;
 use crate::inventory::Inventory;
-use crate::report::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
+use crate::report::{Finding, FindingReason, Forecast, Severity};
 
 /// Bounds the time of a forecast. A finding whose fix was not tried keeps its advice.
 const MAX_TRIALS: usize = 12;
@@ -79,7 +79,40 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
         mark_preventable(&mut forecast.findings[position], inventory);
     }
 
+    if forecast.preventable.is_some() {
+        try_default_policy(trial, &mut forecast.findings)?;
+    }
+
     forecast.count_preventable();
+    Ok(())
+}
+
+/// Marks the findings of the workloads that would be neither blocked nor down with the default policy.
+fn try_default_policy(trial: &Trial<'_>, findings: &mut [Finding]) -> Result<(), NotFound> {
+    // The author of a manifest cannot set Belay's values, and `belay drain` does not need them.
+    let inventory = trial.original;
+    if inventory.has_manifests() || trial.facts.is_standalone {
+        return Ok(());
+    }
+
+    let is_covered = |finding: &Finding| {
+        let workload = inventory.find_workload(&finding.workload);
+        workload.is_some_and(|index| inventory.workloads[index].default_policy.is_some())
+    };
+    let covered: Vec<&mut Finding> = findings
+        .iter_mut()
+        .filter(|finding| finding.severity <= Severity::Downtime && is_covered(finding))
+        .collect();
+    if covered.is_empty() {
+        return Ok(());
+    }
+
+    let outcome = trial.run_with_default_policy()?;
+    for finding in covered {
+        let mut remaining = outcome.get(&finding.workload).into_iter().flatten();
+        finding.impact.is_preventable_by_default =
+            remaining.all(|(_, severity)| *severity > Severity::Downtime);
+    }
     Ok(())
 }
 
@@ -137,14 +170,6 @@ fn set_verified_fix(
     // A blocked workload has dependents only if its fix lets a drain stop the only pod.
     if finding.severity == Severity::Blocked && fix.iter().any(Change::keeps_a_pod_ready) {
         finding.dependents.clear();
-    }
-
-    let is_critical = finding.impact.fold == Fold::Never
-        || finding.impact.harm == Harm::Endless
-        || finding.impact.role.is_cluster_wide()
-        || !finding.dependents.is_empty();
-    if matches!(fix, [Change::CreateBudget { .. }]) && !is_critical {
-        finding.impact.fold = Fold::NoBudget;
     }
 }
 

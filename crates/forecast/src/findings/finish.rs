@@ -57,6 +57,7 @@ impl FindingDraft<'_> {
         let occurrences = self.occurrences;
         let severity = occurrences.severity.unwrap_or(self.reason.severity());
         let Description { message, fix } = self.description();
+        let advice = fix.clone();
 
         // A budget that blocks the drain can have a different manager than the workload.
         let (manager, fix) = match occurrences.budget {
@@ -80,6 +81,7 @@ impl FindingDraft<'_> {
 
         Finding {
             severity,
+            advice,
             zones: self.zones(),
             certain: occurrences.is_certain,
             ready: Some(self.ready_pods()),

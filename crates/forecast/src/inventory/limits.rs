@@ -92,6 +92,14 @@ impl Inventory<'_> {
         !self.allows(budget, self.budget_size(budget), true)
     }
 
+    /// Returns whether a budget has `maxUnavailable: 0`, or `0%`.
+    pub(crate) fn has_zero_unavailable(&self, budget: BudgetIndex) -> bool {
+        let limit = self.budget(budget).object.spec.max_unavailable.as_ref();
+        limit
+            .and_then(belay_objects::IntOrText::parse)
+            .is_some_and(belay_core::IntOrPercent::is_zero)
+    }
+
     /// Returns how many of a budget's ready pods can be evicted together, once its starting pods are ready.
     pub(crate) fn allowed_evictions(&self, budget: BudgetIndex) -> u32 {
         let healthy = self.sizes[budget.0].healthy;

@@ -21,11 +21,14 @@ pub struct Impact {
     pub can_finish: bool,
     /// The finding is the loss of temporary data that may be only a cache.
     pub may_be_cache: bool,
-    pub fold: Fold,
+    /// The platform manages the workload, which recovers and is neither DNS nor a quorum. A summary only counts these.
+    pub is_platform_restart: bool,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,
     /// `belay drain` can perform that handover, without any change to the workload.
     pub is_preventable_by_drain: bool,
+    /// With Belay's default policy, the workload would have no `Blocked` or `Downtime` finding.
+    pub is_preventable_by_default: bool,
     /// Applying the manifests causes the finding, without any drain or outage.
     pub is_immediate: bool,
 }
@@ -75,20 +78,4 @@ impl Role {
     pub(crate) fn is_cluster_wide(self) -> bool {
         self <= Self::LoadBalancer
     }
-}
-
-/// How a summary shows a finding.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Fold {
-    /// It always has its own line.
-    Never,
-    /// It has its own line if there is room.
-    #[default]
-    IfCrowded,
-    /// It shares a line with the other workloads that only lack a PodDisruptionBudget.
-    NoBudget,
-    /// It shares a line with the other short restarts of workloads without a Service.
-    ShortRestart,
-    /// It shares a line with the other findings of the platform's own workloads.
-    Platform,
 }

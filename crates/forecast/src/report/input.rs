@@ -22,6 +22,9 @@ pub struct InputSummary {
     /// The nodes are those of `--assume-cluster`, so their names mean nothing.
     #[serde(skip)]
     pub is_assumed: bool,
+    /// The namespace in which Belay runs, or would be installed. It is safe to use in a command.
+    #[serde(skip)]
+    pub belay_namespace: String,
     /// The namespaces in which manifests add, change or delete an object.
     #[serde(skip)]
     pub changed_namespaces: BTreeSet<String>,

@@ -199,7 +199,7 @@ impl Run<'_> {
         let may_open = self.gate(pod).is_some()
             && self
                 .drain_of(pod)
-                .is_some_and(|drain| drain.strategy.rejects_closed_budgets);
+                .is_some_and(|drain| drain.strategy.rejects_zero_unavailable);
         (reason, !usage.is_size_uncertain && !may_open)
     }
 

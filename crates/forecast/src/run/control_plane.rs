@@ -8,7 +8,7 @@ use belay_simulate::drain::NodeIndex;
 use super::Run;
 use crate::facts::ControlPlane;
 use crate::fixes;
-use crate::report::{Finding, FindingReason, Fold, Impact, Role, WorkloadId};
+use crate::report::{Finding, FindingReason, Impact, Role, WorkloadId};
 
 /// etcd or the API server. The lists have the names of nodes.
 struct Component<'a> {
@@ -114,7 +114,6 @@ impl ComponentLoss<'_> {
             certain: !is_inferred && !is_overlap,
             impact: Impact {
                 role: Role::ControlPlane,
-                fold: Fold::Never,
                 ..Impact::default()
             },
             ..Finding::new(

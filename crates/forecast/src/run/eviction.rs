@@ -226,9 +226,11 @@ impl<'a> Run<'a> {
                     })
             }
             BudgetCheck::EvictionApi => {
-                drain.strategy.rejects_closed_budgets
+                drain.strategy.rejects_zero_unavailable
                     && self.is_denied_by_budgets(pod)
-                    && budgets.iter().any(|budget| inventory.is_closed(*budget))
+                    && budgets
+                        .iter()
+                        .any(|budget| inventory.has_zero_unavailable(*budget))
             }
         }
     }

@@ -208,8 +208,14 @@ fn race_between_workloads_for_capacity_is_uncertain() {
         (rivals, vec!["n1", "n2"], "Deployment/shop/api", false),
     ];
     for (cluster, nodes, workload, is_certain) in cases {
-        // kured cordons one node at a time.
-        let findings = cluster.drain_with(super::client("kured"), &nodes).findings;
+        // Without a surge, Cluster API cordons one node at a time, and none returns.
+        let drain = crate::Drain {
+            nodes: crate::NodeSelection::Named(super::strings(&nodes)),
+            client: super::client("cluster-api"),
+            surge: Some(belay_core::IntOrPercent::Int(0)),
+            ..crate::Drain::default()
+        };
+        let findings = cluster.run(&crate::Query::Drain(drain)).unwrap().findings;
         let pending = findings
             .iter()
             .find(|one| one.reason == NoNodeForReplacement && one.workload == workload);

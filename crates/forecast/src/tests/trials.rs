@@ -175,16 +175,18 @@ fn fix_that_harms_another_workload_fails_alone() {
 
 #[test]
 fn no_handover_starts_if_the_client_checks_the_budget_first() {
-    for (flag, is_blocked) in [
-        ("kubectl", false),
-        ("eks", false),
-        ("karpenter", true),
-        ("aks", true),
+    let (min, max) = (json!({"minAvailable": 1}), json!({"maxUnavailable": 0}));
+    for (flag, limit, is_blocked) in [
+        ("kubectl", &min, false),
+        ("eks", &min, false),
+        ("karpenter", &min, true),
+        ("aks", &min, false),
+        ("aks", &max, true),
     ] {
         let closed = Cluster::new(2)
             .web(&[1])
             .stateless()
-            .budget("web", json!({"minAvailable": 1}));
+            .budget("web", limit.clone());
         let held = closed
             .clone()
             .with(|facts| facts.pods[0].handover = Some(DETACH));

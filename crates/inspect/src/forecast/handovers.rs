@@ -199,7 +199,7 @@ impl Handovers {
     }
 
     /// Sets [`PodFacts::handover`] for the pods that the webhook would hold. For the other Deployments and Rollouts,
-    /// records the handovers that an opt-in ([`Workload::opt_in`]) and `belay drain` would provide.
+    /// records the handovers that the default policy, an opt-in ([`Workload::opt_in`]) and `belay drain` would provide.
     /// Does nothing if the configuration disables handovers.
     pub(super) fn decide(
         &self,
@@ -212,6 +212,7 @@ impl Handovers {
             return;
         }
 
+        let with_default_policy = installation.with_default_policy();
         for (position, groups) in &self.groups {
             let Some(workload) = facts.workloads.get_mut(position.0) else {
                 continue;
@@ -234,6 +235,10 @@ impl Handovers {
 
             if is_held {
                 continue;
+            }
+
+            if let Some(installation) = &with_default_policy {
+                workload.default_policy = uninterrupted_handover(&index, installation, groups, now);
             }
 
             // If Belay is not installed, the workload's own settings may already enable a handover.

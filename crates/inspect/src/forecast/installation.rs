@@ -155,6 +155,23 @@ impl Installation {
         }
     }
 
+    /// Returns this installation with the default policy enabled, or `None` if it already is.
+    pub(super) fn with_default_policy(&self) -> Option<Self> {
+        if self.config.eviction_hold.default_policy.enabled {
+            return None;
+        }
+
+        let mut changed = self.clone();
+        changed.config.eviction_hold.default_policy.enabled = true;
+        let namespaces = changed.config.default_policy().namespaces;
+        changed
+            .settings
+            .default_policy
+            .namespaces
+            .extend(namespaces);
+        Some(changed)
+    }
+
     /// Returns whether Belay is installed, or is assumed to be.
     pub(crate) fn is_present(&self) -> bool {
         self.state != BelayState::NotInstalled

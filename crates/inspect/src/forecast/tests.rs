@@ -1,6 +1,7 @@
 mod busy_pods;
 mod containers;
 mod control_planes;
+mod default_policy;
 mod drain_plan;
 mod members;
 mod ongoing;

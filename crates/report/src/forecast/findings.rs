@@ -1,17 +1,24 @@
 //! Groups the findings of a forecast into sections and entries.
 
 use belay_core::wording::{MAX_SHOWN, list_at_most, plural};
-use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
+use belay_forecast::{Estimate, Finding, FindingReason, Forecast, Harm, Severity};
 
+use super::handovers::DefaultPolicy;
 use crate::words::{counted, grouped, list_within_width};
 
-/// The number of workloads that have their own line in the summary. Findings with `Fold::Never` can exceed it.
+/// The number of blockers, and of the findings of manifests, that have their own entry in the summary.
 const MAX_LISTED: usize = 18;
+
+/// A forecast with at most this many findings above `Warning` explains each of them.
+const MAX_UNGROUPED: usize = 3;
+
+/// The number of workloads that a group names if one fix protects them all.
+const MAX_NAMED: usize = 30;
 
 /// How many findings get their own entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// One entry for each of the most harmful workloads. The others share entries.
+    /// Blockers have their own entries. Other findings share one entry per fix, unless there are only a few.
     Collapsed,
     /// All findings, but those with severity `Warning` share one entry per reason.
     CollapsedWarnings,
@@ -22,10 +29,12 @@ pub(crate) enum Detail {
 /// The findings of one severity.
 pub(crate) struct Section<'a> {
     pub(crate) title: &'static str,
+    /// The lines of a command that fixes all entries.
+    pub(crate) command: Vec<String>,
     pub(crate) entries: Vec<Entry<'a>>,
 }
 
-/// One finding, or the first of several.
+/// One finding, or a group of findings.
 pub(crate) struct Entry<'a> {
     pub(crate) title: String,
     /// Empty if the entry consists only of its title.
@@ -37,7 +46,7 @@ pub(crate) struct Entry<'a> {
     /// `None` for a finding that the manifests remove.
     pub(crate) finding: Option<&'a Finding>,
     /// The entry stands for no other finding.
-    is_single: bool,
+    pub(crate) is_single: bool,
 }
 
 impl Entry<'_> {
@@ -54,11 +63,17 @@ impl Entry<'_> {
             0 => String::new(),
             count => format!(", {}", counted(count, "probable dependent")),
         };
-        match &finding.fix_title {
-            Some(fix) => format!("{title}{dependents}. Fix: {fix}"),
-            None if finding.severity == Severity::Warning => title.clone(),
-            None => format!("{title}{dependents}. No verified fix"),
+        if finding.severity == Severity::Warning && finding.fix_title.is_none() {
+            return title.clone();
         }
+        format!("{title}{dependents}. {}", fix_title(finding))
+    }
+}
+
+fn fix_title(finding: &Finding) -> String {
+    match &finding.fix_title {
+        Some(fix) => format!("Fix: {fix}"),
+        None => "No verified fix".to_owned(),
     }
 }
 
@@ -73,17 +88,34 @@ enum Nodes {
 
 /// What the findings of one entry in the summary have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Group {
-    /// The position of a workload in the summary.
-    Listed(usize),
-    Reason(FindingReason),
-    Folded(Fold),
+enum Group<'a> {
+    /// The position of a finding that has its own entry.
+    Own(usize),
+    /// Losses of data that have the same advice.
+    Advice(FindingReason, &'a str),
+    /// The title of the verified fix, if there is one.
+    Fix(FindingReason, Option<&'a str>),
+    PlatformRestart,
+    Warning(FindingReason),
 }
 
-/// Returns one section per severity for the findings that are not accepted, and one for those that manifests remove.
+/// Returns whether the summary has the space to explain every entry.
+pub(crate) fn is_short(forecast: &Forecast) -> bool {
+    let serious = forecast
+        .open_findings()
+        .filter(|finding| finding.severity != Severity::Warning);
+    serious.count() <= MAX_UNGROUPED || has_few_new_findings(forecast)
+}
+
+/// `removed` is only set with `-f`. A few findings then have their own entries, to show their lines and fixes.
+fn has_few_new_findings(forecast: &Forecast) -> bool {
+    forecast.removed.is_some() && forecast.open_findings().count() <= MAX_LISTED
+}
+
+/// Returns one section per severity for the findings that are not accepted, and one for those that manifests remove. In
+/// a summary, the downtime that the default policy prevents has its own section.
 pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> {
-    // `removed` is only set with `-f`. A few findings then have their own entries, to show their lines and fixes.
-    let detail = if forecast.removed.is_some() && forecast.open_findings().count() <= MAX_LISTED {
+    let detail = if has_few_new_findings(forecast) {
         Detail::Full
     } else {
         detail
@@ -93,17 +125,34 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
     } else {
         Nodes::InTitle
     };
+    let policy = match detail {
+        Detail::Collapsed => DefaultPolicy::of(forecast),
+        Detail::CollapsedWarnings | Detail::Full => None,
+    };
+
+    let is_left_to_policy = |finding: &Finding| {
+        policy.is_some()
+            && finding.severity == Severity::Downtime
+            && finding.impact.is_preventable_by_default
+    };
+    let listed = forecast
+        .open_findings()
+        .filter(|finding| !is_left_to_policy(finding));
+    let by_severity = grouped(listed, |finding| finding.severity);
+    let policy_position = by_severity
+        .iter()
+        .take_while(|(severity, _)| matches!(severity, Severity::Blocked | Severity::DataLoss))
+        .count();
 
     let mut sections = Vec::new();
-    let mut listed = 0;
-    for (severity, findings) in grouped(forecast.open_findings(), |finding| finding.severity) {
+    for (severity, findings) in by_severity {
         let is_collapsed = match detail {
             Detail::Collapsed => true,
             Detail::CollapsedWarnings => severity == Severity::Warning,
             Detail::Full => false,
         };
         let entries = if is_collapsed {
-            collapse(severity, findings, &mut listed)
+            collapse(severity, findings, is_short(forecast))
         } else {
             findings
                 .into_iter()
@@ -111,9 +160,19 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
                 .collect()
         };
         sections.push(Section {
-            title: title(severity),
+            title: title(severity, policy.is_some()),
+            command: Vec::new(),
             entries,
         });
+    }
+
+    if let Some(policy) = policy {
+        let section = Section {
+            title: "Workloads that Belay's default policy would protect",
+            command: policy.command,
+            entries: vec![titled(list_at_most(policy.workloads, MAX_NAMED), None)],
+        };
+        sections.insert(policy_position, section);
     }
 
     let removed: Vec<_> = forecast
@@ -125,6 +184,7 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
     if !removed.is_empty() {
         sections.push(Section {
             title: "Removed by the manifests",
+            command: Vec::new(),
             entries: removed,
         });
     }
@@ -132,16 +192,9 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
     sections
 }
 
-/// Returns the entries of a collapsed section. `listed` counts the findings that are assigned to [`Group::Listed`],
-/// across all sections.
-fn collapse<'a>(
-    severity: Severity,
-    findings: Vec<&'a Finding>,
-    listed: &mut usize,
-) -> Vec<Entry<'a>> {
-    let is_short = findings.len() <= 3;
-
-    // In a long section, a workload with several causes of downtime is listed once, with the most harmful one.
+/// Returns the entries of a collapsed section.
+fn collapse(severity: Severity, findings: Vec<&Finding>, is_short: bool) -> Vec<Entry<'_>> {
+    // In a long summary, a workload with several causes of downtime is listed once, with the most harmful one.
     let is_once_per_workload = severity == Severity::Downtime && !is_short;
     let duplicates = grouped(findings, |finding| {
         let reason = (!is_once_per_workload).then_some(finding.reason);
@@ -149,72 +202,91 @@ fn collapse<'a>(
     });
     let distinct = duplicates
         .iter()
-        .filter_map(|(_, group)| group.first().copied());
+        .filter_map(|(_, group)| group.first().copied())
+        .enumerate();
 
-    let mut assigned = Vec::new();
-    for finding in distinct {
-        let group = match finding.impact.fold {
-            _ if severity == Severity::Warning => Group::Reason(finding.reason),
-            fold @ (Fold::NoBudget | Fold::ShortRestart | Fold::Platform) if !is_short => {
-                Group::Folded(fold)
-            }
-            fold if *listed < MAX_LISTED || fold == Fold::Never => {
-                *listed += 1;
-                Group::Listed(*listed)
-            }
-            _ => Group::Reason(finding.reason),
-        };
-        assigned.push((group, finding));
-    }
-
-    // The sort is stable, so the listed workloads remain in order of harm.
-    let mut groups = grouped(assigned, |(group, _)| *group);
-    groups.sort_by_key(|(group, _)| !matches!(group, Group::Listed(_)));
-
-    let mut entries = Vec::new();
-    for (group, members) in groups {
+    grouped(distinct, |(position, finding)| {
+        group_of(finding, *position, is_short)
+    })
+    .into_iter()
+    .filter_map(|(group, members)| {
         let members: Vec<&Finding> = members.into_iter().map(|(_, finding)| finding).collect();
-        entries.extend(group_entry(group, &members));
+        group_entry(group, &members)
+    })
+    .collect()
+}
+
+/// `position` is the finding's index in its section.
+fn group_of(finding: &Finding, position: usize, is_short: bool) -> Group<'_> {
+    let reason = finding.reason;
+    match finding.severity {
+        Severity::Warning => Group::Warning(reason),
+        _ if is_short => Group::Own(position),
+        Severity::DataLoss if !finding.fix_verified => Group::Advice(reason, &finding.advice),
+        Severity::Blocked | Severity::DataLoss if position < MAX_LISTED => Group::Own(position),
+        _ if finding.impact.is_platform_restart => Group::PlatformRestart,
+        _ => Group::Fix(reason, finding.fix_title.as_deref()),
     }
-    entries
 }
 
 /// Returns the entry for the findings of one group.
-fn group_entry<'a>(group: Group, members: &[&'a Finding]) -> Option<Entry<'a>> {
+fn group_entry<'a>(group: Group<'a>, members: &[&'a Finding]) -> Option<Entry<'a>> {
     let first = *members.first()?;
     let entry = match group {
-        Group::Folded(fold) => titled(folded_title(fold, first, members), Some(first)),
         _ if members.len() == 1 => single(first, Nodes::InMessage, Detail::Collapsed),
-        Group::Listed(_) | Group::Reason(_) => several(first, members),
+        Group::Own(_) | Group::Warning(_) => several_warnings(first, members.len()),
+        Group::Advice(reason, advice) => Entry {
+            fix: advice.lines().collect(),
+            ..titled(group_title(reason, members, usize::MAX), Some(first))
+        },
+        Group::Fix(reason, fix) => {
+            // Nothing protects a workload without a fix, so the reader must see each.
+            let max = fix.map_or(usize::MAX, |_| MAX_NAMED);
+            let title = group_title(reason, members, max);
+            titled(format!("{title}. {}", fix_title(first)), Some(first))
+        }
+        Group::PlatformRestart => {
+            let count = counted(members.len(), "workload");
+            let example = first.workload.path();
+            let title = format!("Downtime of {count} of the platform, such as {example}");
+            titled(title, Some(first))
+        }
     };
     Some(entry)
 }
 
-fn folded_title(fold: Fold, first: &Finding, members: &[&Finding]) -> String {
-    let count = counted(members.len(), "workload");
-    let example = name(first);
-    match fold {
-        Fold::Platform => format!("Downtime of {count} of the platform, such as {example}"),
-        Fold::NoBudget => {
-            let names = list_within_width(members.iter().map(|finding| name(finding)).collect());
-            format!("A PodDisruptionBudget would protect {count}: {names}")
+/// Returns the reason, the longest outage that ends, and the names of at most `max` workloads.
+fn group_title(reason: FindingReason, findings: &[&Finding], max: usize) -> String {
+    let likely = findings.iter().map(|finding| finding.outage().likely());
+    let limits = findings.iter().map(|finding| finding.impact.seconds);
+    let longest = match limits.max() {
+        None | Some(0) => String::new(),
+        Some(limit) => {
+            let expected = likely.max();
+            format!(" (longest: {})", Estimate { expected, limit })
         }
-        _ => format!("Short restarts of {count} without a known Service, such as {example}"),
-    }
+    };
+
+    let names = findings.iter().map(|finding| {
+        let note = match (finding.impact.harm, finding.certain) {
+            (Harm::Endless, true) => " (does not recover)",
+            (Harm::Endless, false) => " (may not recover)",
+            (Harm::Other, true) => "",
+            (Harm::Other, false) => " (uncertain)",
+        };
+        format!("{}{note}", finding.workload.path())
+    });
+    format!("{reason:?}{longest}: {}", list_at_most(names, max))
 }
 
-fn title(severity: Severity) -> &'static str {
+fn title(severity: Severity, has_default_policy: bool) -> &'static str {
     match severity {
         Severity::Blocked => "Blocked or forced drains",
+        Severity::Downtime if has_default_policy => "Downtime that remains with that policy",
         Severity::Downtime => "Downtime",
         Severity::DataLoss => "Data loss",
         Severity::Warning => "Side effects and assumptions (severity Warning)",
     }
-}
-
-/// Returns the workload without its kind.
-fn name(finding: &Finding) -> &str {
-    finding.workload.path()
 }
 
 /// Returns an entry that consists only of its title.
@@ -229,30 +301,21 @@ fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
     }
 }
 
-/// Returns one entry for several findings that have the same reason. It shows the message of the `first`.
-fn several<'a>(first: &'a Finding, members: &[&Finding]) -> Entry<'a> {
+/// Returns one entry for several warnings that have the same reason. It shows the message of the `first`.
+fn several_warnings(first: &Finding, count: usize) -> Entry<'_> {
     let doubt = if first.certain { "" } else { " (uncertain)" };
     let title = format!(
         "{:?}: {}{doubt} and {}",
         first.reason,
         first.workload,
-        counted(members.len() - 1, "more workload")
+        counted(count - 1, "more workload")
     );
-
-    // One workload's fix can harm another workload. For example, a second replica could split its data.
-    let shares_fix =
-        first.severity == Severity::Warning || members.iter().all(|member| member.fix == first.fix);
-    let (fix, hint) = if shares_fix {
-        (first.fix.lines().collect(), "")
-    } else {
-        (Vec::new(), " Use -o wide for each workload's fix.")
-    };
 
     Entry {
         title,
-        message: format!("For the first workload: {}{hint}", first.message),
+        message: format!("For the first workload: {}", first.message),
         dependents: None,
-        fix,
+        fix: first.fix.lines().collect(),
         finding: Some(first),
         is_single: false,
     }

@@ -1,12 +1,55 @@
-//! What handovers would prevent, and how to get them: from `belay drain`, or from the webhook after an opt-in.
+//! What handovers would prevent, and how to get them: from `belay drain`, or from the webhook after an opt-in or with its
+//! default policy.
 
 use std::collections::HashSet;
 
-use belay_forecast::{BelayState, EvictionClient, Forecast, OptIn, handover_notes};
+use belay_forecast::{BelayState, EvictionClient, Finding, Forecast, OptIn, handover_notes};
 
 use crate::words::{counted, grouped};
 
 pub(crate) const OPT_IN_TITLE: &str = "Opt-in for the webhook";
+
+/// The action that protects several workloads with one Helm value.
+pub(crate) struct DefaultPolicy<'a> {
+    /// The names of the workloads, in order of harm.
+    pub(crate) workloads: Vec<&'a str>,
+    /// The lines of the command, after its comments.
+    pub(crate) command: Vec<String>,
+}
+
+impl<'a> DefaultPolicy<'a> {
+    /// Returns `None` if the policy protects at most one workload, whose own fix changes less.
+    pub(crate) fn of(forecast: &'a Forecast) -> Option<Self> {
+        let protected = forecast
+            .open_findings()
+            .filter(|finding| finding.impact.is_preventable_by_default);
+        let workloads: Vec<&str> = grouped(protected, |finding| &finding.workload)
+            .into_iter()
+            .map(|(workload, _)| workload.path())
+            .collect();
+        if workloads.len() < 2 {
+            return None;
+        }
+
+        let namespace = &forecast.input.belay_namespace;
+        let mut command =
+            vec!["# A new pod then starts before the old one stops, as in a rollout.".to_owned()];
+        if forecast.belay == BelayState::NotInstalled {
+            command.extend([
+                "# Add the values for your image, as the installation guide shows.".to_owned(),
+                format!(
+                    "helm install belay charts/belay --namespace {namespace} --create-namespace \\"
+                ),
+            ]);
+        } else {
+            command.push(format!(
+                "helm upgrade belay charts/belay --namespace {namespace} --reset-then-reuse-values \\"
+            ));
+        }
+        command.push("  --set evictionHold.defaultPolicy.enabled=true".to_owned());
+        Some(Self { workloads, command })
+    }
+}
 
 /// Returns the advice below the verdict. It prefers `belay drain`, which needs no installation.
 pub(crate) fn advice(forecast: &Forecast) -> Option<String> {
@@ -37,7 +80,14 @@ fn drain_advice(forecast: &Forecast) -> Option<String> {
 }
 
 fn webhook_advice(forecast: &Forecast) -> Option<String> {
-    let count = forecast.open_preventable();
+    let needs_opt_in = forecast
+        .open_findings()
+        .any(|finding| finding.opt_in.is_some());
+    let (count, condition) = match DefaultPolicy::of(forecast) {
+        Some(policy) => (policy.workloads.len(), ", with the Helm value below"),
+        None if needs_opt_in => (forecast.open_preventable(), ", with the opt-in below"),
+        None => (forecast.open_preventable(), ""),
+    };
     if count == 0 {
         return None;
     }
@@ -47,26 +97,27 @@ fn webhook_advice(forecast: &Forecast) -> Option<String> {
     } else {
         "The Belay webhook"
     };
-    let needs_opt_in = forecast
-        .open_findings()
-        .any(|finding| finding.opt_in.is_some());
-    let condition = if needs_opt_in {
-        ", with the opt-in below"
-    } else {
-        ""
-    };
-
     Some(format!(
         "{subject} would keep {} available{condition}.",
         counted(count, "workload")
     ))
 }
 
-/// Returns the lines that opt in the workloads that the webhook would keep available: notes, commands, and then YAML.
+/// Returns the lines that make the webhook keep workloads available: the default policy, and the opt-ins of the others.
 pub(crate) fn opt_ins(forecast: &Forecast) -> Vec<String> {
-    let all = forecast
+    let Some(policy) = DefaultPolicy::of(forecast) else {
+        return own_opt_ins(forecast.open_findings(), forecast.belay);
+    };
+
+    let others = forecast
         .open_findings()
-        .filter_map(|finding| finding.opt_in.as_ref());
+        .filter(|finding| !finding.impact.is_preventable_by_default);
+    [policy.command, own_opt_ins(others, forecast.belay)].concat()
+}
+
+/// Returns the lines that opt in the findings' workloads: notes, commands, and then YAML.
+fn own_opt_ins<'a>(findings: impl Iterator<Item = &'a Finding>, belay: BelayState) -> Vec<String> {
+    let all = findings.filter_map(|finding| finding.opt_in.as_ref());
     let mut commands = Vec::new();
     let mut documents = Vec::new();
     for (opt_in, _) in grouped(all, |opt_in| *opt_in) {
@@ -79,7 +130,7 @@ pub(crate) fn opt_ins(forecast: &Forecast) -> Vec<String> {
         return Vec::new();
     }
 
-    let notes = handover_notes(forecast.belay);
+    let notes = handover_notes(belay);
     let yaml = documents.join("\n---\n");
     let mut lines: Vec<&str> = notes.lines().chain(commands).collect();
     if !documents.is_empty() {

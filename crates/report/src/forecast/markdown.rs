@@ -46,6 +46,9 @@ fn summary_blocks(forecast: &Forecast) -> Vec<String> {
 
     for section in sections(forecast, Detail::Collapsed) {
         blocks.push(format!("### {}", section.title));
+        if !section.command.is_empty() {
+            blocks.push(code_block(&section.command));
+        }
         for entry in &section.entries {
             blocks.push(list_item(&entry.summary()));
         }

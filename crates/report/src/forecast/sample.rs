@@ -17,6 +17,7 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
         fix_verified: true,
         fix_title: Some("a second replica".to_owned()),
         opt_in: None,
+        advice: format!("# Advice for {reason:?}."),
         ready: None,
         managed_by: None,
         dependents: Vec::new(),

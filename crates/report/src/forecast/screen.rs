@@ -1,32 +1,23 @@
 //! The default text of a forecast. Its first screen lists the findings, and the fixes follow at the end.
 
-use std::collections::HashSet;
+use belay_forecast::{Forecast, Severity};
 
-use belay_forecast::{Finding, Forecast, Severity};
-
-use super::findings::{Detail, Entry, sections};
+use super::findings::{Detail, Entry, Section, is_short, sections};
+use super::handovers::DefaultPolicy;
 use super::{
     write_assumptions, write_explanation, write_fix, write_opt_ins, write_verdict, write_warnings,
 };
 use crate::page::Page;
-use crate::words::grouped;
 
 /// The number of blockers that are explained in the list. More would displace the outages from the first screen.
 const MAX_EXPLAINED: usize = 5;
 
-/// Writes a summary, and then the details and fixes. Similar findings are collapsed, except for a few with `-f`.
+/// Writes a summary, and then the fixes of blockers and of data loss. A short forecast has the fixes of all findings.
 pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     let sections = sections(forecast, Detail::Collapsed);
     write_verdict(page, forecast);
     for section in &sections {
-        page.gap();
-        page.heading(section.title, "");
-        for (position, entry) in section.entries.iter().enumerate() {
-            page.bullet_line(&entry.summary());
-            if is_explained_in_list(position, entry) {
-                write_explanation(page, entry);
-            }
-        }
+        write_section(page, section);
     }
 
     write_warnings(page, forecast);
@@ -36,25 +27,53 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
         "Use -o wide for every finding, fix and pod, or -o html for a timeline.",
     );
 
-    let entries = sections
-        .iter()
-        .flat_map(|section| section.entries.iter().enumerate());
-    write_details(page, entries);
-    write_commands(page, forecast);
-    write_opt_ins(page, forecast);
+    write_details(page, &sections, is_short(forecast));
+    if DefaultPolicy::of(forecast).is_none() {
+        write_opt_ins(page, forecast);
+    }
+}
+
+fn write_section(page: &mut Page, section: &Section<'_>) {
+    page.gap();
+    page.heading(section.title, "");
+    for line in &section.command {
+        page.verbatim(2, line);
+    }
+
+    for (position, entry) in section.entries.iter().enumerate() {
+        page.bullet(&entry.summary());
+        if is_explained_in_list(position, entry) {
+            write_explanation(page, entry);
+        }
+        if !entry.is_single && has_severity(entry, Severity::DataLoss) {
+            write_fix(page, entry);
+        }
+    }
+}
+
+fn has_severity(entry: &Entry<'_>, severity: Severity) -> bool {
+    entry
+        .finding
+        .is_some_and(|finding| finding.severity == severity)
 }
 
 /// Returns whether the entry is one of the first blockers. `position` is its index in its section.
 fn is_explained_in_list(position: usize, entry: &Entry<'_>) -> bool {
-    let is_blocker = entry
-        .finding
-        .is_some_and(|finding| finding.severity == Severity::Blocked);
-    is_blocker && position < MAX_EXPLAINED
+    has_severity(entry, Severity::Blocked) && position < MAX_EXPLAINED
 }
 
-/// Writes the explanations that the list omits, and the fixes that are not commands.
-fn write_details<'a>(page: &mut Page, entries: impl Iterator<Item = (usize, &'a Entry<'a>)>) {
-    let described = entries.filter(|(_, entry)| !entry.message.is_empty());
+/// Writes the explanations that the list omits, and the fixes.
+fn write_details(page: &mut Page, sections: &[Section<'_>], is_short: bool) {
+    let is_described = |entry: &Entry<'_>| {
+        let is_urgent =
+            has_severity(entry, Severity::Blocked) || has_severity(entry, Severity::DataLoss);
+        !entry.message.is_empty() && (is_short || is_urgent)
+    };
+    let described = sections
+        .iter()
+        .flat_map(|section| section.entries.iter().enumerate())
+        .filter(|(_, entry)| is_described(entry));
+
     for (index, (position, entry)) in described.enumerate() {
         if index == 0 {
             page.gap();
@@ -64,48 +83,6 @@ fn write_details<'a>(page: &mut Page, entries: impl Iterator<Item = (usize, &'a 
         if !is_explained_in_list(position, entry) {
             write_explanation(page, entry);
         }
-        if entry.finding.is_some_and(has_commands) {
-            page.line(4, "Fix: see Commands.");
-        } else {
-            write_fix(page, entry);
-        }
-    }
-}
-
-fn has_commands(finding: &Finding) -> bool {
-    finding.commands().next().is_some()
-}
-
-/// Writes each command once. The fixes that start with the same comments share them.
-fn write_commands(page: &mut Page, forecast: &Forecast) {
-    let fixes = forecast
-        .open_findings()
-        .filter(|finding| has_commands(finding));
-    let groups = grouped(fixes, |finding| {
-        finding
-            .fix
-            .lines()
-            .take_while(|line| line.starts_with('#'))
-            .collect::<Vec<_>>()
-    });
-
-    let mut written = HashSet::new();
-    for (position, (comments, findings)) in groups.into_iter().enumerate() {
-        page.gap();
-        if position == 0 {
-            page.heading("Commands", "");
-        }
-
-        for comment in &comments {
-            page.verbatim(2, comment);
-        }
-        let lines = findings
-            .iter()
-            .flat_map(|finding| finding.fix.lines().skip(comments.len()));
-        for line in lines {
-            if written.insert(line) {
-                page.verbatim(2, line);
-            }
-        }
+        write_fix(page, entry);
     }
 }

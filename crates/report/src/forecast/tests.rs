@@ -1,6 +1,5 @@
 use belay_forecast::{
-    BelayState, EvictionClient, Finding, FindingReason, Fold, ForecastResult, Impact, OptIn,
-    Severity,
+    BelayState, EvictionClient, Finding, FindingReason, ForecastResult, Impact, OptIn, Severity,
 };
 
 use super::sample::{blocked, finding, node};
@@ -42,15 +41,14 @@ Use -o wide for every finding, fix and pod, or -o html for a timeline.
 
 Details and fixes
   - BudgetAllowsNone: Deployment/shop/db
-    Fix: see Commands.
+    Fix (verified):
+      # Comment
+      kubectl scale deployment db
   - NoReplicaLeft: Deployment/shop/web (uncertain)
     On web-node: Message for web.
-    Fix: see Commands.
-
-Commands
-  # Comment
-  kubectl scale deployment db
-  kubectl scale deployment web
+    Fix (verified):
+      # Comment
+      kubectl scale deployment web
 ";
     assert_eq!(rendered(write_screen, &blocked(""), None), expected);
 }
@@ -230,7 +228,7 @@ fn screen_collapses_findings_but_shows_every_reason() {
     for expected in [
         "- BudgetAllowsNone: Deployment/shop/w1. Fix: a second replica\n    On w1-node: Message for w1.\n",
         "- BudgetAllowsNone: Deployment/shop/w17. Fix: a second replica\n  - ",
-        "- BudgetAllowsNone: Deployment/shop/w18 and 1 more workload\n",
+        "- BudgetAllowsNone: shop/w18, shop/w19. Fix: a second replica\n",
         "- UnmanagedPod: Deployment/shop/w0. Fix",
         "- NoPreStop: Deployment/shop/w0 and 2 more workloads\n\n",
     ] {
@@ -245,90 +243,146 @@ fn screen_collapses_findings_but_shows_every_reason() {
     );
 }
 
-#[test]
-fn collapsed_workloads_do_not_share_the_fix_of_the_first() {
-    let findings = (0..20).map(|index| Finding {
-        fix: format!("# Advice for w{index}."),
+/// Returns outages of the workloads `NAME0`, `NAME1` and so on.
+fn outages(name: &str, count: usize, fix: Option<&str>) -> Vec<Finding> {
+    let outage = |index| Finding {
+        fix_title: fix.map(str::to_owned),
+        fix_verified: fix.is_some(),
         ..finding(
             Severity::Downtime,
             FindingReason::NoReplicaLeft,
-            &format!("w{index}"),
+            &format!("{name}{index}"),
         )
-    });
-    let forecast = Forecast {
-        findings: findings.collect(),
-        ..blocked("")
     };
-
-    let screen = rendered(write_screen, &forecast, None);
-
-    assert!(screen.contains("# Advice for w17."), "{screen}");
-    assert!(!screen.contains("# Advice for w18."), "{screen}");
-    assert!(screen.contains("each workload's fix"), "{screen}");
+    (0..count).map(outage).collect()
 }
 
-#[test]
-fn screen_grows_only_by_one_line_per_distinct_command() {
-    let reasons = [
-        FindingReason::BudgetAllowsNone,
-        FindingReason::BudgetUsedByUnhealthyPods,
-        FindingReason::NoReplicaLeft,
-        FindingReason::NoNodeForReplacement,
-        FindingReason::UnmanagedPod,
-        FindingReason::JobInterrupted,
-        FindingReason::LocalDataLost,
-        FindingReason::NoPreStop,
-    ];
-    for count in [1, 5, 200] {
-        let findings = reasons.into_iter().flat_map(|reason| {
-            (0..count).map(move |index| finding(reason.severity(), reason, &format!("w{index}")))
-        });
-        let screen = rendered(
-            write_screen,
-            &Forecast {
-                findings: findings.collect(),
-                ..blocked("")
-            },
-            None,
-        );
-        let (summary, commands) = screen.split_once("\nCommands\n  # Comment\n").unwrap();
-        let (list, _) = summary.split_once("\nDetails and fixes\n").unwrap();
-        assert!(
-            list.lines().count() <= 50 && !summary.contains("kubectl scale"),
-            "{screen}"
-        );
-        assert_eq!(commands.lines().count(), count);
-    }
-}
-
-#[test]
-fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
-    let impact = Impact {
-        fold: Fold::NoBudget,
-        is_preventable: true,
-        ..Impact::default()
-    };
-    let findings = ["a", "b", "c", "d", "e"].map(|name| Finding {
-        impact,
-        accepted: name == "e",
-        ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, name)
-    });
-    let screen = rendered(
+fn screen_of(findings: Vec<Finding>) -> String {
+    rendered(
         write_screen,
         &Forecast {
-            findings: findings.into(),
+            findings,
             ..complete()
         },
         None,
+    )
+}
+
+#[test]
+fn screen_prints_each_fix_once_and_names_every_workload_without_one() {
+    let screen = screen_of(
+        [
+            outages("web", 200, Some("a budget")),
+            outages("db", 50, None),
+        ]
+        .concat(),
     );
-    for expected in [
-        "\nThe Belay webhook would keep 4 workloads available",
-        "- A PodDisruptionBudget would protect 4 workloads",
-    ] {
-        assert!(screen.contains(expected), "{screen}");
-    }
+
+    let text = screen.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        !screen.contains("NoReplicaLeft") && !screen.contains("deployment e"),
+        text.contains("shop/web29 and 170 more. Fix: a budget"),
+        "{screen}"
+    );
+    assert!(
+        text.contains("shop/db48, shop/db49. No verified fix"),
+        "{screen}"
+    );
+    assert_eq!(text.matches("shop/db").count(), 50, "{screen}");
+    assert!(!text.contains("kubectl scale"), "{screen}");
+    assert!(screen.lines().count() <= 30, "{screen}");
+    assert!(screen.lines().all(|line| line.len() <= 100), "{screen}");
+}
+
+#[test]
+fn group_shows_its_longest_outage_and_each_workload_that_does_not_recover() {
+    let mut findings = outages("db", 4, None);
+    findings[0].impact.harm = belay_forecast::Harm::Endless;
+    findings[1].impact.seconds = 40;
+    findings[1].expected_seconds = Some(13);
+    findings[2].impact.seconds = 20;
+    findings[3].certain = false;
+
+    let text = screen_of(findings).replace("\n    ", " ");
+    let expected = "NoReplicaLeft (longest: about 20 s, at most 40 s): shop/db0 (does not recover), shop/db1, shop/db2, \
+                    shop/db3 (uncertain). No verified fix";
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn data_loss_keeps_its_own_advice() {
+    let loss = |name, advice: &str| Finding {
+        fix_verified: false,
+        fix_title: None,
+        fix: format!("# The manager of {name}.\n{advice}"),
+        advice: advice.to_owned(),
+        ..finding(Severity::DataLoss, FindingReason::OnlyCopyLost, name)
+    };
+    let screen = screen_of(vec![
+        loss("a", "# It may be a cache."),
+        loss("b", "# Back it up."),
+        loss("c", "# It may be a cache."),
+        loss("d", "# It may be a cache."),
+    ]);
+
+    let shared = "  - OnlyCopyLost: shop/a, shop/c, shop/d\n    Fix:\n      # It may be a cache.\n";
+    assert!(screen.contains(shared), "{screen}");
+    assert_eq!(screen.matches("cache").count(), 1, "{screen}");
+    assert!(
+        screen.ends_with("# The manager of b.\n      # Back it up.\n"),
+        "{screen}"
+    );
+}
+
+#[test]
+fn default_policy_is_one_action_for_several_workloads() {
+    let forecast = |count, belay| {
+        let mut findings = [
+            outages("web", count, Some("a handover")),
+            outages("db", 2, None),
+        ]
+        .concat();
+        for finding in &mut findings[..count] {
+            finding.impact = Impact {
+                is_preventable_by_default: true,
+                ..Impact::default()
+            };
+            finding.opt_in = Some(OptIn::Command("kubectl annotate".to_owned()));
+        }
+        let mut forecast = Forecast {
+            findings,
+            belay,
+            ..complete()
+        };
+        forecast.input.belay_namespace = "platform".to_owned();
+        forecast
+    };
+
+    let expected = "
+The Belay webhook would keep 3 workloads available, with the Helm value below.
+
+Workloads that Belay's default policy would protect
+  # A new pod then starts before the old one stops, as in a rollout.
+  helm upgrade belay charts/belay --namespace platform --reset-then-reuse-values \\
+    --set evictionHold.defaultPolicy.enabled=true
+  - shop/web0, shop/web1, shop/web2
+
+Downtime that remains with that policy
+  - NoReplicaLeft: shop/db0, shop/db1. No verified fix
+";
+    let installed = forecast(3, BelayState::Installed);
+    let screen = rendered(write_screen, &installed, None);
+    assert!(screen.contains(expected), "{screen}");
+    for text in [screen, rendered(write_wide, &installed, None)] {
+        assert_eq!(text.matches("helm upgrade").count(), 1, "{text}");
+        assert!(!text.contains("kubectl annotate"), "{text}");
+    }
+
+    let screen = rendered(write_screen, &forecast(3, BelayState::NotInstalled), None);
+    assert!(screen.contains("helm install belay"), "{screen}");
+
+    let screen = rendered(write_screen, &forecast(1, BelayState::Installed), None);
+    assert!(
+        !screen.contains("helm") && screen.contains("kubectl annotate"),
         "{screen}"
     );
 }
@@ -419,39 +473,13 @@ fn each_open_workload_is_opted_in_once() {
 }
 
 #[test]
-fn first_screen_has_one_line_per_outage_and_the_yaml_follows() {
-    let outages = (0..15).map(|index| Finding {
-        fix: format!("kind: Deployment\nname: w{index}"),
-        fix_title: Some("a long title ".repeat(10)),
-        ..finding(
-            Severity::Downtime,
-            FindingReason::NoReplicaLeft,
-            &format!("w{index}"),
-        )
-    });
-    let forecast = Forecast {
-        findings: outages.collect(),
-        ..complete()
-    };
-
-    let screen = rendered(write_screen, &forecast, None);
-    let list = screen.split("\n\n").nth(1).unwrap();
-    assert_eq!(
-        (list.lines().count(), list.matches("Fix: a long").count()),
-        (16, 15),
-        "{screen}"
-    );
-    assert!(screen.ends_with("      name: w14\n"), "{screen}");
-}
-
-#[test]
 fn fix_is_escaped_but_never_wrapped() {
     let command = "kubectl annotate deployment web --namespace shop belay.dev/handover=Auto";
     let mut forecast = blocked("");
     forecast.findings[0].fix = format!("{command}\u{1b}");
     let text = rendered(write_screen, &forecast, Some(40));
     assert!(
-        text.contains(&format!("\n  {command}\\u{{1b}}\n")),
+        text.contains(&format!("\n      {command}\\u{{1b}}\n")),
         "{text}"
     );
 }

@@ -21,10 +21,8 @@ fn row(client: EvictionClient) -> String {
     } else {
         ""
     };
-    format!(
-        "| `{name}` | {title} | {}{scope} | {timeout} |",
-        settings.surge
-    )
+    let surge = client.strategy.surge;
+    format!("| `{name}` | {title} | {surge}{scope} | {timeout} |")
 }
 
 #[test]
