@@ -601,17 +601,11 @@ fn most_harmful_finding_is_first_and_the_summary_fits_the_screen() -> anyhow::Re
         "54 Downtime",
         "dump.json",
         "w-dns",
-        "Short restarts of 25 workloads",
+        "evictionHold.defaultPolicy.enabled=true",
+        "apps/z-pinned (does not recover), apps/x-db",
     ] {
         ensure!(screen.contains(part), "{part}\n{text}");
     }
-    // Only a terminal wraps the line of a finding and the title of its fix.
-    let is_unwrapped =
-        |line: &str| line.contains("). Fix: ") || line.trim_start().starts_with("kubectl");
-    ensure!(
-        text.lines()
-            .all(|line| line.len() <= 100 || is_unwrapped(line)),
-        "{text}"
-    );
+    ensure!(text.lines().all(|line| line.len() <= 100), "{text}");
     Ok(())
 }

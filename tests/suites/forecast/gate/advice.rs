@@ -171,7 +171,7 @@ fn node_labels_identify_the_eviction_client() {
 }
 
 #[test]
-fn summary_never_folds_a_quorum_a_load_balancer_or_an_injector() {
+fn summary_names_a_quorum_and_lists_an_injector_and_a_load_balancer_first() {
     let rule = json!({"apiGroups": [""], "operations": ["CREATE"], "resources": ["pods"]});
     let injector = json!({"name": "inject.example.com", "failurePolicy": "Ignore", "rules": [rule],
         "clientConfig": {"service": {"namespace": "apps", "name": "injector"}}});
@@ -192,11 +192,14 @@ fn summary_never_folds_a_quorum_a_load_balancer_or_an_injector() {
             &json!({"webhooks": [injector]}),
         );
     let text = dump.run(&belay_binary().unwrap(), "--all").unwrap();
-    assert!(
-        text.contains("would protect 2 workloads: apps/a, apps/b")
-            && text.contains("inject.example.com"),
-        "{text}"
-    );
+    for part in [
+        "apps/injector (uncertain), apps/ingress (uncertain), apps/a",
+        "QuorumLost: StatefulSet/apps/etcd",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+    let wide = dump.run(&belay_binary().unwrap(), "--all -o wide").unwrap();
+    assert!(wide.contains("inject.example.com"), "{wide}");
 }
 
 #[test]
