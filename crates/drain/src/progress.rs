@@ -266,11 +266,21 @@ pub(crate) fn recorded_control_plane(nodes: &[ObjectMeta], now: Timestamp) -> BT
         .unwrap_or_default()
 }
 
-/// Returns what had passed before the updates that have not proven themselves. Another command, such as a rollback, must
-/// not take their damage for the node's usual state.
-pub(crate) fn tests_before_unproven_updates(nodes: &[ObjectMeta], now: Timestamp) -> PassedTests {
+/// Returns what had passed before the unproven updates of the `planned` nodes. Another command, such as a rollback, must
+/// not take their damage for the node's usual state. A run on other nodes can have another image and other permissions.
+pub(crate) fn tests_before_unproven_updates(
+    nodes: &[ObjectMeta],
+    planned: &[String],
+    now: Timestamp,
+) -> PassedTests {
+    let planned: BTreeSet<&String> = planned.iter().collect();
     let unproven = nodes
         .iter()
+        .filter(|node| {
+            node.name
+                .as_ref()
+                .is_some_and(|name| planned.contains(name))
+        })
         .filter_map(Record::read)
         .filter(|record| now.duration_since(record.updated_at) < RESUMABLE_FOR)
         .filter(|record| {

@@ -65,7 +65,7 @@ pub struct Proposal {
     pub(crate) newest_node: Option<Timestamp>,
     /// The control plane nodes that are Ready now, or those that an unfinished run has recorded if they are more.
     pub(crate) ready_control_plane: BTreeSet<String>,
-    /// What has passed in the unfinished runs of any command.
+    /// What has passed before any command's unproven update of a planned node.
     pub(crate) passed_tests: progress::PassedTests,
 }
 
@@ -188,7 +188,7 @@ impl Proposal {
                 node_names(all_nodes, Node::is_ready_control_plane),
                 BTreeSet::len,
             ),
-            passed_tests: progress::tests_before_unproven_updates(&nodes, now),
+            passed_tests: progress::tests_before_unproven_updates(&nodes, &plan.nodes, now),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: BTreeMap::new(),
             closed_at_start,

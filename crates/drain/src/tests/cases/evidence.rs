@@ -331,3 +331,18 @@ fn another_command_does_not_waive_the_test_that_a_node_has_failed() {
         case("--start-over forgets the test", true, &[5, 0]),
     ]);
 }
+
+#[test]
+fn run_on_other_nodes_does_not_inherit_a_test() {
+    check(&[Case {
+        name: "n2 has never passed",
+        flags: Flags::named(&["n1"]).exec(SLEEP),
+        incidents: vec![
+            Fault::FailCommand("n1").at_setup(),
+            broken("n2", TRAFFIC).at_setup(),
+        ],
+        reruns: vec![Flags::named(&["n2"]).exec(SLEEP)],
+        exit_codes: &[5, 0],
+        ..Case::default()
+    }]);
+}
