@@ -49,7 +49,7 @@ fn old_hold_is_archived_and_listed_until_it_expires() {
             .await?
             .ok()
             .await?;
-        ensure!(list.contains("HandedOver at"), "{list}");
+        ensure!(list.contains("HandedOver, requested at"), "{list}");
 
         // A new leader checks for expired holds immediately.
         let expire = [
