@@ -299,6 +299,8 @@ fn everything_but_monitoring() -> Value {
             "defaultPolicy": {
                 "enabled": true,
                 "namespaces": ["shop", "*"],
+                "exclude": [{ "matchLabels": { "team": "data" } }],
+                "preStopSeconds": 3,
                 "handover": "Scale",
                 "trigger": "OnDoom",
                 "surgeReplicas": 2,
