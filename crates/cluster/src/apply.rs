@@ -24,7 +24,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::action::{Action, Event, ResponderUpdate};
+use belay_decide::action::{Action, Detachment, Event, ResponderUpdate};
+use belay_decide::handover::backoff;
 use belay_decide::ownership::Key;
 use belay_decide::view::hold::{HoldSpec, HoldStatus, hold_name};
 use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};
@@ -51,6 +52,7 @@ use error::result_label;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
+use pods::EvictionResponse;
 pub use pods::{patch_held_pod, patch_pod, request_eviction, try_held_pod, update_held_pod};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
@@ -69,6 +71,9 @@ pub struct Superseded {
 }
 
 impl Superseded {
+    /// The version of a held pod before it is detached. The cache has no resourceVersion for such a pod.
+    pub const ATTACHED: &str = "attached";
+
     /// Returns the replaced version, or `None` if the write was a no-op and did not change the resourceVersion.
     fn from_write(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
         let changed = after.resource_version.as_ref() != Some(&before.resource_version);
@@ -270,10 +275,7 @@ impl Applier {
             }
 
             Action::PatchPod { pod, changes } => self.patch_pod(pod, changes).await,
-            Action::MarkPod { pod, detach } => {
-                self.update_held_pod(pod, |meta| held_pod::mark(meta, detach.as_ref()))
-                    .await
-            }
+            Action::MarkPod { pod, detach } => self.mark_pod(pod, detach.as_ref()).await,
             Action::SetDoNotDisrupt { pod, seconds } => {
                 self.update_held_pod(pod, |meta| held_pod::set_do_not_disrupt(meta, *seconds))
                     .await
@@ -283,6 +285,7 @@ impl Applier {
                 pod,
                 grace_period_seconds,
             } => self.evict_pod(pod, *grace_period_seconds).await,
+            Action::EvictReplacement { pod, event } => self.evict_replacement(pod, event).await,
             Action::DeleteOwner { kind, owner } => self.delete_owner(kind, owner).await,
 
             Action::Respond { eviction, report } => self.respond(eviction, report).await,
@@ -406,9 +409,30 @@ impl Applier {
         Ok(None)
     }
 
+    async fn mark_pod(&self, pod: &ObjectRef, detach: Option<&Detachment>) -> ActionResult {
+        let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach));
+        let has_written = self.write("Pod", describe_pod(pod), write).await?;
+        Ok((has_written && detach.is_some()).then(|| Superseded {
+            uid: pod.uid.clone(),
+            version: Superseded::ATTACHED.to_owned(),
+        }))
+    }
+
     async fn evict_pod(&self, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> ActionResult {
         let write = pods::evict(&self.client, pod, grace_period_seconds);
         self.write("PodEviction", describe_pod(pod), write).await?;
+        Ok(None)
+    }
+
+    async fn evict_replacement(&self, pod: &ObjectRef, evicted: &Event) -> ActionResult {
+        let write = pods::evict(&self.client, pod, None);
+        match self.write("PodEviction", describe_pod(pod), write).await? {
+            EvictionResponse::Accepted => self.publish_event(evicted),
+            EvictionResponse::Denied(explanation) => {
+                self.publish_event(&backoff::denial_event(evicted, &pod.name, &explanation));
+            }
+            EvictionResponse::Gone => {}
+        }
         Ok(None)
     }
 

@@ -41,7 +41,7 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
-use belay_cluster::apply::{ApplyError, describe_pod, with_timeout};
+use belay_cluster::apply::{ApplyError, Superseded, describe_pod, with_timeout};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::clock::Clock;
 use belay_cluster::project::cost::CostExclusions;
@@ -337,16 +337,24 @@ impl Controller {
         )
     }
 
-    /// Returns whether the cache lacks one of this controller's writes to the holds, the Deployment or its autoscaler.
+    /// Returns whether the cache lacks one of this controller's writes to the holds, their pods, the Deployment or its
+    /// autoscaler.
     fn is_cache_stale(
         &self,
         key: &WorkloadKey,
         holds: &[HoldAndPod<'_>],
         scaler_versions: &[ObjectVersion],
     ) -> bool {
-        let versions = holds
+        let hold_versions = holds
             .iter()
-            .map(|(hold, _)| (hold.uid.clone(), hold.resource_version.clone()))
+            .map(|(hold, _)| (hold.uid.clone(), hold.resource_version.clone()));
+        let pod_versions = holds
+            .iter()
+            .filter_map(|(_, pod)| *pod)
+            .filter(|pod| pod.is_active() && !pod.is_detached())
+            .map(|pod| (pod.uid.to_string(), Superseded::ATTACHED.to_owned()));
+        let versions = hold_versions
+            .chain(pod_versions)
             .chain(scaler_versions.iter().cloned());
         self.pending_writes.is_cache_stale(key, versions)
     }

@@ -126,6 +126,8 @@ pub enum Action {
         pod: ObjectRef,
         grace_period_seconds: Option<i64>,
     },
+    /// Request the eviction of a crashing replacement. Publish `event` if it succeeds, and a warning if it is denied.
+    EvictReplacement { pod: ObjectRef, event: Event },
     /// Delete the owner of a pod that is being retired. The owner's finalizer decides when the pod is removed.
     DeleteOwner {
         kind: GroupKind,

@@ -5,7 +5,7 @@
 //! and its holds, and returns the controller's actions.
 
 pub mod awaited;
-mod backoff;
+pub mod backoff;
 mod churn;
 mod deadlines;
 pub mod default_policy;

@@ -466,7 +466,9 @@ impl Scene {
                     self.set_do_not_disrupt(&pod.name, None);
                     self.named(&pod.name).hold_mark = None;
                 }
-                Action::EvictPod { pod, .. } => self.named(&pod.name).terminating = true,
+                Action::EvictPod { pod, .. } | Action::EvictReplacement { pod, .. } => {
+                    self.named(&pod.name).terminating = true
+                }
                 Action::Event(_) => {}
                 other => others.push(other),
             }
@@ -623,7 +625,9 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
             format!("{}: do-not-disrupt {seconds:?}", pod.name)
         }
         Action::UnmarkPod { pod } => format!("{}: unmark", pod.name),
-        Action::EvictPod { pod, .. } => format!("{}: evict", pod.name),
+        Action::EvictPod { pod, .. } | Action::EvictReplacement { pod, .. } => {
+            format!("{}: evict", pod.name)
+        }
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
         Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
         Action::Respond { eviction, report } => {

@@ -113,7 +113,10 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
         Action::DeleteReplacement(claim) => {
             delete_node_claim(client, &claim.name, &delete_params_if_unchanged(claim)).await
         }
-        Action::Evict(pod) => super::pods::evict(client, pod, None).await,
+        Action::Evict(pod) => {
+            let response = super::pods::evict(client, pod, None).await?;
+            Ok(matches!(response, super::pods::EvictionResponse::Accepted))
+        }
         Action::Nominate { pod, node } => {
             let metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
             patch_nomination(client, pod, metadata, Some(node)).await

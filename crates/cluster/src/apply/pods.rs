@@ -68,12 +68,12 @@ pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::
 }
 
 /// Reads a pod's metadata, of which the cache has too few fields, and writes the changes that `decide` returns for it.
-/// Starts again after a conflict, up to a limit. Does nothing if the pod is terminating or gone.
+/// Starts again after a conflict, up to a limit. Does nothing if the pod is terminating or gone. Returns whether it wrote.
 pub async fn update_held_pod(
     client: &Client,
     pod: &ObjectRef,
     decide: impl Fn(&ObjectMeta) -> Changes,
-) -> kube::Result<()> {
+) -> kube::Result<bool> {
     /// The kubelet's status updates can conflict with the write.
     const ATTEMPTS: usize = 3;
 
@@ -81,18 +81,18 @@ pub async fn update_held_pod(
     let mut attempt = 1;
     loop {
         let Some(meta) = read_metadata(&api, pod).await? else {
-            return Ok(());
+            return Ok(false);
         };
         let changes = decide(&meta);
         if changes.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
 
         match patch_held_pod(client, &object_ref(&meta), &changes).await {
             Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => {
                 attempt += 1;
             }
-            result => return result,
+            result => return result.map(|()| true),
         }
     }
 }
@@ -111,16 +111,29 @@ async fn read_metadata(api: &Api<Pod>, pod: &ObjectRef) -> kube::Result<Option<O
     Ok(Some(meta))
 }
 
-/// Requests an eviction. Returns `false` if the pod no longer exists, or on status 429, with which a
-/// PodDisruptionBudget or a hold denies it.
+/// The response to an eviction request.
+pub(super) enum EvictionResponse {
+    Accepted,
+    Gone,
+    /// Status 429, from a PodDisruptionBudget or a hold, with the API server's explanation.
+    Denied(String),
+}
+
 pub(super) async fn evict(
     client: &Client,
     pod: &ObjectRef,
     grace_period_seconds: Option<i64>,
-) -> kube::Result<bool> {
+) -> kube::Result<EvictionResponse> {
     match request_eviction(client, pod, grace_period_seconds).await {
-        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
-        result => result.map(|()| true),
+        Ok(()) => Ok(EvictionResponse::Accepted),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(EvictionResponse::Gone),
+        Err(kube::Error::Api(status)) if status.code == 429 => {
+            // Only the cause specifies the budget (`pkg/registry/core/pod/storage/eviction.go`, `checkAndDecrement`).
+            let cause = status.details.and_then(|mut details| details.causes.pop());
+            let explanation = cause.map_or(status.message, |cause| cause.message);
+            Ok(EvictionResponse::Denied(explanation))
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -7,16 +7,18 @@
 //! # Events
 //!
 //! - `ReplacementEvicted` (Normal, Evict, workload): The held pod is gone, and its replacement is in `CrashLoopBackOff`.
-//!   Belay evicts the replacement once, so that a new pod starts without the backoff. If that pod crashes too, read
+//!   Belay evicted the replacement once, so that a new pod starts without the backoff. If that pod crashes too, read
 //!   its log.
+//! - `ReplacementNotEvicted` (Warning, Evict, workload): The eviction of a replacement in `CrashLoopBackOff` was denied, so the
+//!   workload is down until the backoff ends. Delete the pod. Set `unhealthyPodEvictionPolicy: AlwaysAllow` in the
+//!   PodDisruptionBudget that the message specifies.
 
 #[cfg(test)]
 mod tests;
 
-use super::hold_status::event;
 use super::plan::{Input, Plan};
 use super::situation::Workload;
-use crate::action::Action;
+use crate::action::{Action, Event, Reference};
 use crate::policy::{Mode, Settings};
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Phase};
@@ -50,23 +52,37 @@ pub(super) fn reconcile(
         };
 
         let note = format!(
-            "Evicting replacement pod {}, which is in CrashLoopBackOff, so that a new pod starts now that pod {} is gone",
+            "Evicted replacement pod {}, which was in CrashLoopBackOff, so that a new pod starts now that pod {} is gone",
             pod.name, hold.spec.victim_name
         );
-        plan.add(vec![
-            Action::EvictPod {
-                pod: pod.object(),
-                grace_period_seconds: None,
-            },
-            event(
-                hold,
-                workload.deployment,
-                false,
-                "ReplacementEvicted",
-                "Evict",
-                note,
-            ),
-        ]);
+        let event = Event {
+            namespace: hold.namespace.clone(),
+            regarding: Reference::workload(workload.deployment),
+            related: Some(Reference::pod(&pod.name, &pod.uid)),
+            warning: false,
+            reason: "ReplacementEvicted",
+            action: "Evict",
+            note,
+        };
+        plan.add(vec![Action::EvictReplacement {
+            pod: pod.object(),
+            event,
+        }]);
+    }
+}
+
+/// Returns the Event that replaces `evicted` if the API server denies the eviction.
+pub fn denial_event(evicted: &Event, pod: &str, explanation: &str) -> Event {
+    let note = format!(
+        "Cannot evict replacement pod {pod} to end its CrashLoopBackOff: {}. Delete the pod, and set \
+         unhealthyPodEvictionPolicy: AlwaysAllow in its PodDisruptionBudget.",
+        explanation.trim_end_matches('.')
+    );
+    Event {
+        warning: true,
+        reason: "ReplacementNotEvicted",
+        note,
+        ..evicted.clone()
     }
 }
 

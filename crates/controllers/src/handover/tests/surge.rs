@@ -171,7 +171,8 @@ async fn fixture_with_hold(
     let set = json!({"metadata": {"namespace": "shop", "name": "web-1", "uid": "s",
         "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "1"},
         "ownerReferences": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "d",
-            "controller": true}]}});
+            "controller": true}]},
+        "spec": {"replicas": 3}});
     let controller_index = stage.controller.shared.index.clone();
     IndexSink(controller_index.clone()).apply(project::replica_set(
         &serde_json::from_value::<ReplicaSetSubset>(set).unwrap(),
@@ -473,4 +474,30 @@ async fn hold_stays_open_while_a_failing_watch_could_hide_its_policy() {
     policies.mark_absent();
     stage.controller.reconcile(&key()).await;
     assert_eq!(stored.get(HOLD)["status"]["outcome"], "NotNeeded");
+}
+
+/// A hold that arrives meanwhile can sort first, and would otherwise take the same slot.
+#[tokio::test]
+async fn workload_is_skipped_until_cache_shows_the_detached_pod() {
+    let (stage, stored) = fixture_with_hold(|_, _, _| {}).await;
+    let method = json!({"metadata": {"annotations": {"belay.dev/handover": "Detach"}}});
+    stored.write(DEPLOYMENT, &method);
+    let index = &stage.controller.shared.index;
+    let victim = format!("{PODS}/web-a");
+    let attached = stored.get(&victim);
+
+    stored.sync_cache(index);
+    stage.controller.reconcile(&key()).await;
+    assert!(take_requests(&stage).contains(&patched(&victim)));
+
+    // Only the watch of the pods lags.
+    let detached = stored.get(&victim);
+    stored.put(&victim, attached);
+    stored.sync_cache(index);
+    stored.put(&victim, detached);
+    stage.controller.reconcile(&key()).await;
+    assert_eq!(take_requests(&stage), [""; 0]);
+
+    settle(&stage, &stored).await;
+    assert!(stored.get(HOLD)["status"]["restartedAt"].is_string());
 }

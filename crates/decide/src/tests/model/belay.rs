@@ -363,6 +363,7 @@ impl World {
             | Action::SetDoNotDisrupt { .. }
             | Action::UnmarkPod { .. }
             | Action::EvictPod { .. }
+            | Action::EvictReplacement { .. }
             | Action::DeleteOwner { .. }
             | Action::CreateHold { .. }
             | Action::Surge { .. }
