@@ -26,6 +26,10 @@ pub const TEST_IMAGE: &str = "busybox:1.37.0";
 const CLUSTER_IP_CHECK: &str =
     r#"nc -w 2 "$KUBERNETES_SERVICE_HOST" "$KUBERNETES_SERVICE_PORT" < /dev/null"#;
 
+/// Fetches a response that fills a packet. If a wrong MTU drops that packet, `wget` hangs until the probe times out. It
+/// exits with 1 if the API server rejects anonymous requests, and then only the TLS handshake was large.
+const LARGE_PACKETS_CHECK: &str = r#"wget -q -Y off -T 5 -O /dev/null "https://${KUBERNETES_PORT#tcp://}/livez?verbose"; [ $? -le 1 ]"#;
+
 /// BusyBox's `nslookup` fails if any search domain lacks the name, so this completes the name itself. The kubelet writes
 /// `svc.CLUSTER-DOMAIN` as the second search domain (`generateSearchesForDNSClusterFirst` in `pkg/kubelet/network/dns`).
 const DNS_CHECK: &str =
@@ -44,6 +48,7 @@ pub(crate) enum TestPart {
     Pull,
     Container,
     ClusterIp,
+    LargePackets,
     Dns,
 }
 
@@ -56,6 +61,7 @@ impl TestPart {
             Self::Pull,
             Self::Container,
             Self::ClusterIp,
+            Self::LargePackets,
             Self::Dns,
         ]
         .into()
@@ -66,6 +72,7 @@ impl TestPart {
             Self::Sandbox | Self::Container => "start",
             Self::Pull => "pull",
             Self::ClusterIp => "cluster-ip",
+            Self::LargePackets => "large-packets",
             Self::Dns => "dns",
         }
     }
@@ -78,6 +85,7 @@ impl fmt::Display for TestPart {
             Self::Pull => "image pull",
             Self::Container => "container start",
             Self::ClusterIp => "ClusterIP",
+            Self::LargePackets => "large packets",
             Self::Dns => "DNS",
         })
     }
@@ -99,6 +107,8 @@ pub(crate) fn manifest(
         containers: containers(image, parts),
         // A runtime that has just started can fail once.
         restart_policy: Some("OnFailure".to_owned()),
+        // `wget` orphans its TLS process, which only the sandbox's first process would reap.
+        share_process_namespace: Some(true),
         node_selector: os.map(|os| [(OS.to_owned(), os.clone())].into()),
         tolerations: Some(vec![Toleration {
             operator: Some("Exists".to_owned()),
@@ -129,6 +139,7 @@ fn containers(image: &str, parts: &TestParts) -> Vec<Container> {
     let mut containers = Vec::new();
     for (part, check) in [
         (TestPart::ClusterIp, CLUSTER_IP_CHECK),
+        (TestPart::LargePackets, LARGE_PACKETS_CHECK),
         (TestPart::Dns, DNS_CHECK),
     ] {
         if parts.contains(&part) {

@@ -92,7 +92,7 @@ fn only_a_new_failure_of_the_test_counts() {
                 .map(|node| broken(node, TRAFFIC).at_setup())
                 .into(),
             lines: &["Warning*omitted: ClusterIP*DNS", "--exec starts for n1"],
-            summary: &[r#""nodes":["n1","n2"],"parts":["ClusterIp","Dns"]"#],
+            summary: &[r#""nodes":["n1","n2"],"parts":["ClusterIp","LargePackets","Dns"]"#],
             ..Case::default()
         },
         Case {
