@@ -5,15 +5,21 @@ use std::collections::BTreeMap;
 use belay_plan_types::{BlockerReport, HourlyPrice, PlanOptions, Reason};
 use belay_simulate::ids::NodeId;
 use belay_simulate::model::Cluster;
+use belay_simulate::scheduler::{PlacementLimits, Simulator};
 
 use super::optimize::estimate;
 use crate::blockers::remaining::unmerged;
 use crate::blockers::{Blocker, Blockers, Fix, NodePartition};
 use crate::budget::Horizon;
 use crate::candidate::Candidate;
+use crate::context::PlanContext;
+use crate::lanes;
 
 /// The number of blockers whose savings are estimated.
 const MAX_ESTIMATES: usize = 10;
+
+/// The number of sets that the search for one merge simulates.
+const MAX_SIMULATIONS: usize = 100;
 
 /// The nodes that have the same reason and the same fix.
 struct FixGroup<'a> {
@@ -127,5 +133,35 @@ fn savings_after_fix(
     let in_use = within_limits(&nodes.in_use);
 
     let empty_price: f64 = empty.iter().filter_map(|candidate| candidate.price).sum();
-    empty_price + estimate(cluster, options, &in_use, &empty, has_time)
+    let savings = empty_price + estimate(cluster, options, &in_use, &empty, has_time);
+    if savings <= 0.0 && group.needs_savings {
+        return best_merge(cluster, options, &in_use, has_time);
+    }
+    savings
+}
+
+/// Returns the hourly savings of the best merge that a short search without budgets finds. Unlike [`estimate`], this
+/// simulates every placement rule.
+fn best_merge(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    candidates: &[Candidate],
+    has_time: &mut dyn FnMut() -> bool,
+) -> f64 {
+    let mut context = PlanContext::new(cluster, options, candidates);
+    context.limits.fill(Box::default());
+    let mut simulator = Simulator::new(cluster);
+    simulator.set_limits(PlacementLimits::from(options));
+
+    let mut lanes = lanes::create(&context);
+    let mut simulations = 0..MAX_SIMULATIONS;
+    lanes::search(&context, &mut lanes, &mut simulator, &mut || {
+        simulations.next().is_some() && has_time()
+    });
+
+    let commands = lanes.iter().flat_map(|lane| &lane.found);
+    commands
+        .filter(|command| command.set.len() > 1)
+        .filter_map(|command| command.savings)
+        .fold(0.0, f64::max)
 }

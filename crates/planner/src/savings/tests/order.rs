@@ -154,6 +154,27 @@ fn small_budget_is_a_blocker_only_if_a_merge_would_save() {
     }
 }
 
+/// The optimizer, which makes the quick estimate, cannot express a pod affinity.
+#[test]
+fn small_budget_is_a_blocker_if_only_a_simulation_finds_the_merge() {
+    let term = json!({"topologyKey": "topology.kubernetes.io/zone", "labelSelector": {"matchLabels": {"app": "web"}}});
+    let affinity = json!({"spec": {"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}});
+
+    for (large_price, is_blocker) in [(0.2, true), (0.9, false)] {
+        let mut scene = pool(&json!({"budgets": [{"nodes": "10%"}]}), 6, "2100m")
+            .offer("m4", 4, 0.1, &["a"])
+            .offer("m8", 8, large_price, &["a"]);
+        for number in 1..=6 {
+            scene = scene.change(&format!("web-{number}"), &affinity);
+        }
+
+        let blockers = run(&scene).blockers;
+        let reasons: Vec<Reason> = blockers.iter().map(|blocker| blocker.reason).collect();
+        let expected = Vec::from_iter(is_blocker.then_some(Reason::DisruptionBudget));
+        assert_eq!(reasons, expected, "{large_price}");
+    }
+}
+
 #[test]
 fn move_to_spot_is_a_spot_node_that_replaces_another_kind() {
     let step = |capacity_type: &str| Step {
