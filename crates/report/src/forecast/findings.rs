@@ -224,6 +224,7 @@ fn group_of(finding: &Finding, position: usize, is_short: bool) -> Group<'_> {
         _ if is_short => Group::Own(position),
         Severity::DataLoss if !finding.fix_verified => Group::Advice(reason, &finding.advice),
         Severity::Blocked | Severity::DataLoss if position < MAX_LISTED => Group::Own(position),
+        _ if reason == FindingReason::NoReadinessGate => Group::Advice(reason, &finding.advice),
         _ if finding.impact.is_platform_restart => Group::PlatformRestart,
         _ => Group::Fix(reason, finding.fix_title.as_deref()),
     }
@@ -233,8 +234,9 @@ fn group_of(finding: &Finding, position: usize, is_short: bool) -> Group<'_> {
 fn group_entry<'a>(group: Group<'a>, members: &[&'a Finding]) -> Option<Entry<'a>> {
     let first = *members.first()?;
     let entry = match group {
+        Group::Own(_) => single(first, Nodes::InMessage, Detail::Collapsed),
         _ if members.len() == 1 => single(first, Nodes::InMessage, Detail::Collapsed),
-        Group::Own(_) | Group::Warning(_) => several_warnings(first, members.len()),
+        Group::Warning(_) => several_warnings(first, members.len()),
         Group::Advice(reason, advice) => Entry {
             fix: advice.lines().collect(),
             ..titled(group_title(reason, members, usize::MAX), Some(first))
@@ -267,16 +269,18 @@ fn group_title(reason: FindingReason, findings: &[&Finding], max: usize) -> Stri
         }
     };
 
+    let has_certain = findings.iter().any(|finding| finding.certain);
+    let doubt = if has_certain { "" } else { " (uncertain)" };
     let names = findings.iter().map(|finding| {
         let note = match (finding.impact.harm, finding.certain) {
             (Harm::Endless, true) => " (does not recover)",
             (Harm::Endless, false) => " (may not recover)",
-            (Harm::Other, true) => "",
-            (Harm::Other, false) => " (uncertain)",
+            (Harm::Other, false) if has_certain => " (uncertain)",
+            (Harm::Other, _) => "",
         };
         format!("{}{note}", finding.workload.path())
     });
-    format!("{reason:?}{longest}: {}", list_at_most(names, max))
+    format!("{reason:?}{longest}{doubt}: {}", list_at_most(names, max))
 }
 
 fn title(severity: Severity, has_default_policy: bool) -> &'static str {

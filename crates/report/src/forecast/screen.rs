@@ -1,11 +1,12 @@
 //! The default text of a forecast. Its first screen lists the findings, and the fixes follow at the end.
 
-use belay_forecast::{Forecast, Severity};
+use belay_forecast::{FindingReason, Forecast, Severity};
 
 use super::findings::{Detail, Entry, Section, is_short, sections};
 use super::handovers::DefaultPolicy;
 use super::{
-    write_assumptions, write_explanation, write_fix, write_opt_ins, write_verdict, write_warnings,
+    summary, write_assumptions, write_explanation, write_fix, write_opt_ins, write_verdict,
+    write_warnings,
 };
 use crate::page::Page;
 
@@ -21,7 +22,12 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     }
 
     write_warnings(page, forecast);
-    write_assumptions(page, forecast);
+    if is_short(forecast) {
+        write_assumptions(page, forecast);
+    } else {
+        page.gap();
+        page.paragraph(0, &summary::assumptions(forecast).join(" "));
+    }
     page.paragraph(
         0,
         "Use -o wide for every finding, fix and pod, or -o html for a timeline.",
@@ -45,7 +51,7 @@ fn write_section(page: &mut Page, section: &Section<'_>) {
         if is_explained_in_list(position, entry) {
             write_explanation(page, entry);
         }
-        if !entry.is_single && has_severity(entry, Severity::DataLoss) {
+        if !entry.is_single && needs_fix(entry) {
             write_fix(page, entry);
         }
     }
@@ -57,6 +63,15 @@ fn has_severity(entry: &Entry<'_>, severity: Severity) -> bool {
         .is_some_and(|finding| finding.severity == severity)
 }
 
+/// Returns whether even a long summary shows the entry's fix. A missing readiness gate defeats all other fixes.
+fn needs_fix(entry: &Entry<'_>) -> bool {
+    entry.finding.is_some_and(|finding| match finding.severity {
+        Severity::Blocked | Severity::DataLoss => true,
+        Severity::Downtime => finding.reason == FindingReason::NoReadinessGate,
+        Severity::Warning => false,
+    })
+}
+
 /// Returns whether the entry is one of the first blockers. `position` is its index in its section.
 fn is_explained_in_list(position: usize, entry: &Entry<'_>) -> bool {
     has_severity(entry, Severity::Blocked) && position < MAX_EXPLAINED
@@ -64,11 +79,8 @@ fn is_explained_in_list(position: usize, entry: &Entry<'_>) -> bool {
 
 /// Writes the explanations that the list omits, and the fixes.
 fn write_details(page: &mut Page, sections: &[Section<'_>], is_short: bool) {
-    let is_described = |entry: &Entry<'_>| {
-        let is_urgent =
-            has_severity(entry, Severity::Blocked) || has_severity(entry, Severity::DataLoss);
-        !entry.message.is_empty() && (is_short || is_urgent)
-    };
+    let is_described =
+        |entry: &Entry<'_>| !entry.message.is_empty() && (is_short || needs_fix(entry));
     let described = sections
         .iter()
         .flat_map(|section| section.entries.iter().enumerate())
