@@ -294,6 +294,11 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
             "VirtualMachineInstance",
             "spec: {evictionStrategy: LiveMigrate}",
         ),
+        (
+            "elbv2.k8s.aws/v1beta1",
+            "TargetGroupBinding",
+            "spec: {targetType: ip, serviceRef: {name: a}}",
+        ),
     ] {
         all.push(format!(
             "plain -\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: a, namespace: b}}\n{fields}\n"

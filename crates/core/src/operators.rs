@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::labels::{CNPG_CLUSTER, CNPG_INSTANCE_ROLE};
 
+/// The annotation on the budgets of AKS's Eviction Autoscaler.
+pub const OWNED_BY: &str = "ownedBy";
+
 /// An operator that affects drains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     CloudNativePg,
+    EvictionAutoscaler,
     KubeVirt,
     Longhorn,
     OpenShift,
@@ -87,6 +91,8 @@ pub enum Requirement {
     MovableStandby,
     /// The budget's pods on all other nodes are ready.
     ReadyElsewhere,
+    /// The replica that the operator adds to the Deployment becomes ready.
+    ExtraReplica,
 }
 
 impl Requirement {
@@ -113,6 +119,8 @@ pub struct BudgetIdentity<'a> {
     pub label_keys: Vec<&'a str>,
     /// The `apiVersion` of each owner.
     pub owner_api_versions: Vec<&'a str>,
+    /// The value of the annotation [`OWNED_BY`].
+    pub owned_by: Option<&'a str>,
 }
 
 impl BudgetIdentity<'_> {
@@ -153,6 +161,22 @@ const CLOUD_NATIVE_PG: Profile = Profile {
     reaction: "CloudNativePG promotes a standby once the primary's node is cordoned, which pauses writes briefly",
     precondition: "Check that a healthy standby runs on another node",
     fix: "Cordon the node, so that CloudNativePG switches the primary over; this needs a healthy standby on another node",
+};
+
+/// AKS's automatic management of budgets. Source: Azure/eviction-autoscaler `README.md` and
+/// `internal/controller/pdb_helpers.go`.
+const EVICTION_AUTOSCALER: Profile = Profile {
+    name: "AKS's Eviction Autoscaler",
+    owns_budget: |budget| budget.owned_by == Some("EvictionAutoScaler"),
+    node_pod_owner: None,
+    server_pod_owner: None,
+    spanning_budgets: None,
+    instances: None,
+    workload: None,
+    requirement: Requirement::ExtraReplica,
+    reaction: "AKS's Eviction Autoscaler adds a replica once the pod's node is cordoned",
+    precondition: "Check that the Eviction Autoscaler is running, and that another replica fits",
+    fix: "Cordon the node, so that AKS's Eviction Autoscaler adds a replica",
 };
 
 /// Source: kubevirt/kubevirt `pod-eviction-admitter.go` and `pkg/virt-controller/services/template.go`. Only older
@@ -266,8 +290,9 @@ const ZALANDO_POSTGRES: Profile = Profile {
 };
 
 impl Operator {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::CloudNativePg,
+        Self::EvictionAutoscaler,
         Self::KubeVirt,
         Self::Longhorn,
         Self::OpenShift,
@@ -279,6 +304,7 @@ impl Operator {
     pub fn profile(self) -> &'static Profile {
         match self {
             Self::CloudNativePg => &CLOUD_NATIVE_PG,
+            Self::EvictionAutoscaler => &EVICTION_AUTOSCALER,
             Self::KubeVirt => &KUBE_VIRT,
             Self::Longhorn => &LONGHORN,
             Self::OpenShift => &OPEN_SHIFT,

@@ -238,6 +238,7 @@ impl WorstCase {
                 | FindingReason::LocalDataLost
                 | FindingReason::PrimaryEvicted
                 | FindingReason::LocalTrafficPolicy
+                | FindingReason::NoReadinessGate
                 | FindingReason::MinReadySecondsIgnored
         );
         let has_enough_pods = ignores_ready

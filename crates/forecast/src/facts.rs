@@ -157,6 +157,8 @@ pub struct Workload {
     pub accepted: Vec<FindingReason>,
     /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
     pub local_load_balancer: Option<String>,
+    /// A Service whose load balancer targets the workload's pods, if new pods get no readiness gate.
+    pub ungated_service: Option<String>,
     pub is_cluster_dns: bool,
     /// The strategy is `Recreate`, which indicates that two pods must not run together.
     pub is_recreated: bool,

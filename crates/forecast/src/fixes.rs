@@ -20,6 +20,8 @@ pub(crate) use second_copy::{
     evidence_for_second_replica, must_stop_promptly, risk_of_second_replica,
 };
 
+use belay_objects::{AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE};
+
 use crate::facts::{OnlyCopy, Termination, WorkloadKind};
 use crate::inventory::Inventory;
 use crate::report::WorkloadId;
@@ -192,10 +194,21 @@ pub(crate) fn local_traffic_policy(sleep_seconds: u64) -> String {
     ))
 }
 
+pub(crate) fn no_readiness_gate(namespace: &str) -> String {
+    let advice = comment(&format!(
+        "Also sleep in preStop until the load balancer has stopped sending requests, for example for 60 seconds. \
+         On EKS Auto Mode, the label is {AUTO_MODE_INJECT_READINESS_GATE}."
+    ));
+    format!(
+        "kubectl label namespace {} {INJECT_READINESS_GATE}=enabled\n{advice}",
+        safe(namespace)
+    )
+}
+
 pub(crate) fn only_copy_lost(copy: &OnlyCopy) -> String {
     comment(match copy {
         OnlyCopy::DataStore | OnlyCopy::Directory { .. } => {
-            "If it is only a cache, add OnlyCopyLost to the workload's annotation belay.dev/accept-findings. Otherwise \
+            "If it is only a cache, annotate the workload with belay.dev/accept-findings=OnlyCopyLost. Otherwise \
              back the data up first, and restore it to a PersistentVolumeClaim."
         }
         OnlyCopy::Database { .. } => {

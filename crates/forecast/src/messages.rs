@@ -310,6 +310,14 @@ pub(crate) fn local_traffic_policy(workload: &Workload) -> String {
     )
 }
 
+pub(crate) fn no_readiness_gate(workload: &Workload) -> String {
+    let service = workload.ungated_service.as_deref().unwrap_or_default();
+    format!(
+        "The load balancer of Service {service} targets pods, which have no readiness gate. A replacement is Ready \
+         before it gets traffic, so neither a handover nor a budget waits for the load balancer."
+    )
+}
+
 pub(crate) fn held_by_operator(
     inventory: &Inventory<'_>,
     budget: BudgetIndex,
@@ -321,6 +329,7 @@ pub(crate) fn held_by_operator(
         Requirement::ReadyStandby | Requirement::MovableStandby => {
             "no standby is ready on a schedulable node, or an instance is not ready"
         }
+        Requirement::ExtraReplica => "another replica is rejected, has no node, or is not ready",
         _ => "a pod on another node is Pending or not ready",
     };
     format!("{title} denies the eviction. {name} does not open it, because {cause}.")

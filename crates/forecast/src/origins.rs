@@ -194,7 +194,9 @@ impl<'a> Origins<'a> {
             FindingReason::ReplacementRejected => own
                 .filter(|change| change.growth > Some(0))
                 .or_else(|| nearby(&AMBIENT_KINDS[..3])),
-            FindingReason::LocalTrafficPolicy => related("Service"),
+            FindingReason::LocalTrafficPolicy | FindingReason::NoReadinessGate => {
+                related("Service")
+            }
             FindingReason::WebhookLosesBackends => own.or_else(|| related("Webhook")),
             FindingReason::NoPreStop => own.or_else(|| related("Service")),
             _ if is_shortage_of_replicas(finding) => related(BUDGET),

@@ -571,6 +571,8 @@ pub enum FindingReason {
     ReplacementRejected,
     /// A replacement pod remains Pending, because it has no node or another node has its disk. A `Warning` in an outage if only its own spread or volume causes that, and enough pods remain.
     NoNodeForReplacement,
+    /// An AWS load balancer targets pods that have no readiness gate, so a replacement is Ready before it gets traffic. A `Warning` if an older pod remains.
+    NoReadinessGate,
     /// `belay drain --pod-selector` leaves a pod on its node during the maintenance.
     PodLeftOnNode,
     /// A pod has no controller, so nothing recreates it.
@@ -634,6 +636,7 @@ impl FindingReason {
             | Self::WebhookLosesBackends
             | Self::ReplacementRejected
             | Self::NoNodeForReplacement
+            | Self::NoReadinessGate
             | Self::PodLeftOnNode => Severity::Downtime,
             Self::UnmanagedPod | Self::JobInterrupted | Self::OnlyCopyLost | Self::NodeDataLost => {
                 Severity::DataLoss

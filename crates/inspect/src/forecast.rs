@@ -169,7 +169,7 @@ impl<'a> FactsBuilder<'a> {
             related,
             warnings: warnings::missing_input(related, &installation),
             defects: Defects::default(),
-            workloads: Workloads::new(controllers, Services::new(related)),
+            workloads: Workloads::new(controllers, Services::new(related), related.pod_targets()),
             pods: Vec::new(),
             claims: Claims::default(),
             startups: Startups::default(),
@@ -225,6 +225,9 @@ impl<'a> FactsBuilder<'a> {
             Object::Pod(pod) => self.add_pod(pod),
             Object::Namespace(namespace) => {
                 self.installation.add_namespace(&namespace.metadata);
+                self.workloads
+                    .pod_targets
+                    .add_namespace(&namespace.metadata);
                 self.webhooks.add_namespace(&namespace.metadata);
                 if let Some(standalone) = &mut self.standalone {
                     standalone.add_namespace(&namespace.metadata);

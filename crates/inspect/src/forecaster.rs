@@ -60,14 +60,19 @@ impl Forecaster<'_> {
         Ok(forecasts)
     }
 
-    /// Fails if a list request failed, which can hide findings. Karpenter's metrics, virtual machines and the inputs of
-    /// busy rules are optional, and the forecast warns about them.
+    /// Fails if a list request failed, which can hide findings. Karpenter's metrics, virtual machines, target groups and
+    /// the inputs of busy rules are optional, and the forecast warns about them.
     pub fn ensure_listed(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        let optional = [
+            RelatedKind::VirtualMachineInstance,
+            RelatedKind::TargetGroupBinding,
+        ]
+        .map(RelatedKind::name);
         let mut required: Vec<&str> = Kind::ALL
             .iter()
             .map(|kind| kind.name())
             .chain(RelatedKind::ALL.map(RelatedKind::name))
-            .filter(|kind| *kind != RelatedKind::VirtualMachineInstance.name())
+            .filter(|kind| !optional.contains(kind))
             .collect();
         if self.installation.state == BelayState::Installed {
             required.push("ConfigMap");

@@ -26,6 +26,7 @@ mod owners;
 mod pinning;
 mod pod;
 mod pod_affinity;
+mod pod_targets;
 mod policy;
 pub mod quantity;
 mod quota;
@@ -94,6 +95,9 @@ pub use pod::{
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,
     PodTerm, PreferredNodeTerm, PreferredPodTerm, SpreadConstraint,
+};
+pub use pod_targets::{
+    AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE, PodTargets, TargetGroupBinding,
 };
 pub use policy::{
     DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject,

@@ -193,7 +193,8 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 29] = [
+    pub const RETAINED_KEYS: [&str; 30] = [
+        belay_core::operators::OWNED_BY,
         belay_core::annotations::PRE_STOP_SECONDS,
         belay_core::annotations::ACCEPT_FINDINGS,
         managers::ARGO_CD_TRACKING_ID,

@@ -231,6 +231,12 @@ pub struct PodSpec {
         deserialize_with = "or_default",
         skip_serializing_if = "is_default"
     )]
+    pub readiness_gates: Vec<Present>,
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resource_claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use belay_core::IntOrPercent;
-use belay_core::operators::{BudgetIdentity, Operator};
+use belay_core::operators::{BudgetIdentity, OWNED_BY, Operator};
 use jiff::Timestamp;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -55,6 +55,7 @@ impl PodDisruptionBudget {
             name: &self.metadata.name,
             label_keys: label_keys.map(String::as_str).collect(),
             owner_api_versions: owners.iter().map(|owner| &*owner.api_version).collect(),
+            owned_by: self.metadata.annotation(OWNED_BY),
         })
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::eviction_hold::EvictionHold;
 use crate::handover_policy::HandoverPolicy;
 use crate::meta::Meta;
+use crate::pod_targets::TargetGroupBinding;
 use crate::related_kind::RelatedKind;
 use crate::scaler::Scaler;
 use crate::service::Service;
@@ -24,6 +25,7 @@ pub enum RelatedObject {
     Policy(Box<HandoverPolicy>),
     Hold(Box<EvictionHold>),
     VirtualMachine(Box<VirtualMachineInstance>),
+    TargetGroupBinding(Box<TargetGroupBinding>),
 }
 
 impl RelatedObject {
@@ -42,6 +44,7 @@ impl RelatedObject {
             Self::Policy(object) => &object.metadata,
             Self::Hold(object) => &object.metadata,
             Self::VirtualMachine(object) => &object.metadata,
+            Self::TargetGroupBinding(object) => &object.metadata,
         }
     }
 
@@ -54,6 +57,7 @@ impl RelatedObject {
             Self::Policy(object) => &mut object.metadata,
             Self::Hold(object) => &mut object.metadata,
             Self::VirtualMachine(object) => &mut object.metadata,
+            Self::TargetGroupBinding(object) => &mut object.metadata,
         }
     }
 }
@@ -81,6 +85,9 @@ impl<'de> DeserializeSeed<'de> for RelatedKind {
             Self::EvictionHold => Box::deserialize(from).map(RelatedObject::Hold),
             Self::VirtualMachineInstance => {
                 Box::deserialize(from).map(RelatedObject::VirtualMachine)
+            }
+            Self::TargetGroupBinding => {
+                Box::deserialize(from).map(RelatedObject::TargetGroupBinding)
             }
         }
     }

@@ -23,10 +23,12 @@ pub enum RelatedKind {
     EvictionHold,
     /// A running virtual machine of KubeVirt.
     VirtualMachineInstance,
+    /// A backend of a load balancer of the AWS Load Balancer Controller.
+    TargetGroupBinding,
 }
 
 impl RelatedKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Deployment,
         Self::ReplicaSet,
         Self::StatefulSet,
@@ -40,6 +42,7 @@ impl RelatedKind {
         Self::HandoverPolicy,
         Self::EvictionHold,
         Self::VirtualMachineInstance,
+        Self::TargetGroupBinding,
     ];
 
     pub fn find(group: &str, name: &str) -> Option<Self> {
@@ -71,6 +74,7 @@ impl RelatedKind {
             Self::HandoverPolicy => "HandoverPolicy",
             Self::EvictionHold => "EvictionHold",
             Self::VirtualMachineInstance => "VirtualMachineInstance",
+            Self::TargetGroupBinding => "TargetGroupBinding",
         }
     }
 
@@ -87,6 +91,7 @@ impl RelatedKind {
             }
             Self::HandoverPolicy | Self::EvictionHold => BELAY_V1ALPHA1,
             Self::VirtualMachineInstance => "kubevirt.io/v1",
+            Self::TargetGroupBinding => "elbv2.k8s.aws/v1beta1",
         }
     }
 

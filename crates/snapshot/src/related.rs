@@ -1,7 +1,7 @@
 //! Stores the objects that the scheduler does not read. Only the StatefulSets are read for every command.
 
 use belay_objects::{
-    EvictionHold, HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service,
+    EvictionHold, HandoverPolicy, PodTargets, RelatedKind, RelatedObject, Scaler, Service,
     VirtualMachineInstance, WebhookConfiguration, Workload,
 };
 
@@ -102,6 +102,17 @@ impl Related {
                 RelatedObject::VirtualMachine(instance) => Some(*instance),
                 _ => None,
             })
+    }
+
+    /// Returns the Services whose load balancer targets pods. The caller adds the namespaces.
+    pub fn pod_targets(&self) -> PodTargets {
+        let bindings = self
+            .objects(RelatedKind::TargetGroupBinding)
+            .filter_map(|object| match object {
+                RelatedObject::TargetGroupBinding(binding) => Some(*binding),
+                _ => None,
+            });
+        PodTargets::new(self.services(), bindings)
     }
 
     /// Deletes the `removed` objects, and then adds or replaces `objects`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_core::duration::grace_period;
 use belay_core::eviction::{Controller, OwnerRef, PodFields, PodState};
-use belay_core::operators::{BudgetIdentity, Operator, PodIdentity};
+use belay_core::operators::{BudgetIdentity, OWNED_BY, Operator, PodIdentity};
 use belay_core::pod_disruption_budget::BudgetStatus;
 use belay_decide::removers::{PodBudget, PodFacts};
 use belay_decide::view::PodPhase;
@@ -117,6 +117,7 @@ pub(crate) fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
 /// Returns the known operator that manages a budget.
 fn operator(budget: &PodDisruptionBudget) -> Option<Operator> {
     let meta = &budget.metadata;
+    let annotations = meta.annotations.as_ref();
     let selected = budget
         .spec
         .as_ref()
@@ -131,6 +132,9 @@ fn operator(budget: &PodDisruptionBudget) -> Option<Operator> {
             .flat_map(BTreeMap::keys)
             .map(String::as_str)
             .collect(),
+        owned_by: annotations
+            .and_then(|all| all.get(OWNED_BY))
+            .map(String::as_str),
         owner_api_versions: meta
             .owner_references
             .iter()

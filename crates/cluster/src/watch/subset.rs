@@ -35,6 +35,12 @@ pub struct PodSubset {
     pub(crate) status: PodStatus,
 }
 
+impl PodSubset {
+    pub fn has_readiness_gate(&self) -> bool {
+        !self.spec.readiness_gates.is_empty()
+    }
+}
+
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PodSpec {

@@ -45,6 +45,7 @@ fn operator_is_recognized_from_its_budget() {
             name,
             label_keys: vec![label],
             owner_api_versions: Vec::new(),
+            owned_by: None,
         };
         assert_eq!(Operator::from_budget(&budget), expected, "{name}");
     }

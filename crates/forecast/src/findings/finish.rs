@@ -344,6 +344,10 @@ impl FindingDraft<'_> {
                     fix: fixes::local_traffic_policy(sleep.unwrap_or(0)),
                 }
             }
+            FindingReason::NoReadinessGate => Description {
+                message: messages::no_readiness_gate(workload),
+                fix: fixes::no_readiness_gate(&workload.namespace),
+            },
             FindingReason::MinReadySecondsIgnored => {
                 let has_rule = self
                     .pods()

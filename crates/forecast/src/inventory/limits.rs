@@ -248,6 +248,10 @@ impl Inventory<'_> {
         });
         let can_react = match profile.requirement {
             Requirement::None | Requirement::ReadyElsewhere => true,
+            Requirement::ExtraReplica => budget
+                .pods
+                .iter()
+                .all(|pod| !self.workload_of(*pod).is_recreated),
             Requirement::ReadyStandby => budget.pods.iter().any(|pod| self.has_standby(*pod)),
             Requirement::MovableStandby => budget
                 .pods

@@ -88,7 +88,7 @@ impl Run<'_> {
 
     /// Tries to create and place the replacement of one held pod. Schedules the end of the handover if that replacement
     /// can complete it.
-    fn place_surge_pod(&mut self, pod: PodIndex) {
+    pub(super) fn place_surge_pod(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let handover = inventory.pod(pod).handover;
 

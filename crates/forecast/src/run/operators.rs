@@ -17,6 +17,9 @@ use crate::{fixes, messages};
 /// The assumed time until an operator lets the drain continue.
 pub(super) const OPERATOR_SECONDS: u64 = 30;
 
+/// When the forecast checks again whether an operator can add a replica, if the first has lost its node.
+const EXTRA_REPLICA_SECONDS: u64 = 3600;
+
 /// What the operators have done so far.
 #[derive(Default)]
 pub(super) struct Operators {
@@ -97,6 +100,8 @@ impl Run<'_> {
         let requirement = gate.operator.profile().requirement;
         let can_open = match requirement {
             Requirement::None => true,
+            Requirement::ExtraReplica if self.add_replica(pod) => return,
+            Requirement::ExtraReplica => !self.is_denied_by_budgets(pod),
             Requirement::ReadyStandby => self.promote_standby(pod, requirement),
             Requirement::MovableStandby => {
                 self.inventory.is_single_instance(pod) || self.promote_standby(pod, requirement)
@@ -124,6 +129,22 @@ impl Run<'_> {
             );
             self.operators.stalled.push(pod);
         }
+    }
+
+    /// Starts another replica, which takes the pod's place as in a handover. Returns false if it would not become ready.
+    fn add_replica(&mut self, pod: PodIndex) -> bool {
+        if !self.inventory.becomes_ready(pod) {
+            return false;
+        }
+
+        let deadline = self.now + EXTRA_REPLICA_SECONDS;
+        self.denied.set(pod, Denial::handover_until(deadline));
+        self.place_surge_pod(pod);
+        let has_node = self.denied.get(pod).is_some_and(Denial::has_surge_pod);
+        if has_node {
+            self.schedule(deadline, pod, EventKind::HandoverExpires);
+        }
+        has_node
     }
 
     /// Lets the stalled operators try again, because a pod is ready or gone, or the client has finished with a node.

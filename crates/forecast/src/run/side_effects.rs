@@ -10,6 +10,10 @@ use crate::findings::Description;
 use crate::report::{FindingReason, Severity};
 use crate::{fixes, messages};
 
+/// How long after its readiness a load balancer is assumed to use a new pod. An NLB needs minutes
+/// (kubernetes-sigs/aws-load-balancer-controller#1834).
+const REGISTRATION_SECONDS: u64 = 180;
+
 impl Run<'_> {
     /// Reports the side effects of a removal. Call this before the pod's readiness and denial change.
     pub(super) fn report_side_effects(
@@ -55,6 +59,9 @@ impl Run<'_> {
         if is_serving && inventory.workload_of(pod).local_load_balancer.is_some() {
             self.report(pod, FindingReason::LocalTrafficPolicy, node, false);
         }
+        if is_serving && is_real && inventory.workload_of(pod).ungated_service.is_some() {
+            self.report_missing_gate(pod, node, cause);
+        }
 
         // These are as certain as the removal.
         if is_real && inventory.controller(pod) == Controller::None {
@@ -82,6 +89,32 @@ impl Run<'_> {
             let is_blocking = waits_until_empty && cause != Cause::Forced;
             self.report_tolerated_cordon(pod, node, is_blocking);
         }
+    }
+
+    /// Reports an outage if only pods remain that Kubernetes counts as ready, but the load balancer does not use yet.
+    fn report_missing_gate(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause) {
+        let others = self.siblings(pod).iter().filter(|other| **other != pod);
+        let mut ready = others
+            .map(|other| self.replica(*other))
+            .filter(|other| other.is_ready)
+            .peekable();
+
+        // Without a ready pod, `NoReplicaLeft` reports the outage.
+        let looks_available = cause == Cause::HandedOver || ready.peek().is_some();
+        let has_target = ready.any(|other| {
+            // A pod that was handed over has only the time of its removal.
+            let replaced_at = other.removal.map(|removal| removal.second);
+            other
+                .ready_since
+                .max(replaced_at)
+                .is_none_or(|since| since + REGISTRATION_SECONDS <= self.now)
+        });
+        let severity = if looks_available && !has_target {
+            Severity::Downtime
+        } else {
+            Severity::Warning
+        };
+        self.report_as(severity, pod, FindingReason::NoReadinessGate, node, false);
     }
 
     /// A busy hold lets the job finish, unless the pod is deleted before the hold ends.

@@ -12,7 +12,7 @@ use belay_cluster::watch::subset::{self, PodSubset};
 use belay_cluster::{populate, project};
 use belay_decide::cost;
 use belay_decide::view::{GroupKind, ScalerKind};
-use belay_objects::{Kind, Meta, Object, Pod, RelatedKind, ResourceQuota, Workload};
+use belay_objects::{Kind, Meta, Object, Pod, PodTargets, RelatedKind, ResourceQuota, Workload};
 use belay_simulate::Builder;
 use belay_simulate::builder::rejects_another_pod;
 use belay_snapshot::Cluster;
@@ -154,6 +154,7 @@ impl Dump {
         Ok(ObservedWorkloads {
             quota_rejections,
             stateful_sets: stateful_sets.collect(),
+            pod_targets: self.pod_targets()?,
             holds: Vec::new(),
             pods: pods.iter().map(PodSubset::from).collect(),
             health: self.health(&index),
@@ -164,6 +165,16 @@ impl Dump {
             budgets,
             warnings,
         })
+    }
+
+    fn pod_targets(&self) -> anyhow::Result<PodTargets> {
+        let mut targets = self.cluster.related.pod_targets();
+        for object in self.cluster.select(|kind, _, _| kind == Kind::Namespace)? {
+            if let Object::Namespace(namespace) = object {
+                targets.add_namespace(&namespace.metadata);
+            }
+        }
+        Ok(targets)
     }
 
     /// Reads the inputs of node ranking, and ranks the nodes.

@@ -28,7 +28,7 @@ use belay_decide::busy::{BusyPod, Rule};
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};
-use belay_objects::{Kind, Namespace, Pod, ResourceQuota};
+use belay_objects::{Kind, Namespace, Pod, PodTargets, RelatedKind, ResourceQuota};
 use belay_simulate::builder::rejects_another_pod;
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
@@ -132,6 +132,7 @@ pub(super) async fn workloads(
             BTreeMap::new()
         });
     let health = fetcher.health(config, belay_namespace, &index).await;
+    fetcher.load_pod_targets().await;
     let settings = fetcher
         .settings(config, belay_namespace, Some(&health))
         .await;
@@ -142,6 +143,7 @@ pub(super) async fn workloads(
         pods,
         budgets,
         stateful_sets: fetcher.stateful_sets,
+        pod_targets: fetcher.pod_targets,
         holds,
         quota_rejections,
         health,
@@ -383,6 +385,7 @@ struct Fetcher<'a> {
     client: &'a Client,
     namespace: &'a str,
     stateful_sets: Vec<ObjectRef>,
+    pod_targets: PodTargets,
     warnings: Vec<String>,
     unread: Vec<String>,
 }
@@ -393,6 +396,7 @@ impl<'a> Fetcher<'a> {
             client,
             namespace,
             stateful_sets: Vec::new(),
+            pod_targets: PodTargets::default(),
             warnings: Vec::new(),
             unread: Vec::new(),
         }
@@ -442,6 +446,7 @@ impl<'a> Fetcher<'a> {
 
         let mut settings = Settings::from_config(config, belay_namespace);
         for Namespace { metadata, .. } in namespaces {
+            self.pod_targets.add_namespace(&metadata);
             self.warnings.extend(apply_labels(
                 &mut settings,
                 &metadata.name,
@@ -452,6 +457,28 @@ impl<'a> Fetcher<'a> {
             }
         }
         settings
+    }
+
+    /// Reads which Services have a load balancer that targets pods. [`Self::settings`] then adds the namespaces.
+    async fn load_pod_targets(&mut self) {
+        let services = self.list_related(RelatedKind::Service).await;
+        let bindings = self.list_related(RelatedKind::TargetGroupBinding).await;
+        self.pod_targets = PodTargets::new(services, bindings);
+    }
+
+    /// Lists a namespaced kind that may not be served. If that fails, records the error and returns no objects.
+    async fn list_related<T: DeserializeOwned>(&mut self, kind: RelatedKind) -> Vec<T> {
+        let group_kind = GroupKind::new(kind.group(), kind.name());
+        let objects = list_custom(self.client, &group_kind, self.namespace).await;
+        let parsed = objects.and_then(|objects| {
+            let each = objects.iter().map(read);
+            each.collect::<Result<_, _>>()
+                .map_err(|error| describe(&error))
+        });
+        parsed.unwrap_or_else(|problem| {
+            self.unread.push(format!("{}s: {problem}", kind.name()));
+            Vec::new()
+        })
     }
 
     async fn load_budgets(&mut self, index: &Index) -> Vec<PodDisruptionBudget> {

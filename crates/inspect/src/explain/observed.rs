@@ -16,7 +16,7 @@ use belay_decide::cost::cluster::Cluster;
 use belay_decide::removers::{PodBudget, controller_lookup_group};
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{GroupKind, ObjectRef};
-use belay_objects::{Meta, Pod, ResourceQuota};
+use belay_objects::{Meta, Pod, PodTargets, ResourceQuota};
 use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -106,6 +106,7 @@ pub(super) struct ObservedWorkloads {
     pub(super) pods: Vec<PodSubset>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
     pub(super) stateful_sets: Vec<ObjectRef>,
+    pub(super) pod_targets: PodTargets,
     pub(super) holds: Vec<HoldView>,
     /// Why a ResourceQuota would reject the replacement pod of a selected workload.
     pub(super) quota_rejections: BTreeMap<WorkloadKey, String>,

@@ -1,5 +1,7 @@
 //! Explains a Deployment or Rollout: the policy that protects it, and the result of evicting each of its pods.
 
+use std::collections::HashSet;
+
 use belay_cluster::cache::index::{Policy, SelectedWorkload, WorkloadKey};
 use belay_cluster::project;
 use belay_cluster::watch::subset::PodSubset;
@@ -12,6 +14,7 @@ use belay_decide::pre_stop;
 use belay_decide::removers::{PodFacts, budget_denial};
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{AutoscalerView, DeploymentView, Strategy};
+use belay_objects::INJECT_READINESS_GATE;
 use belay_report::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
 use schemars::JsonSchema;
@@ -114,6 +117,7 @@ pub(super) fn explain(
             .with_deployment(&key, default, |selected, workload, holds| {
                 let mut report = report_without_pods(observed, selected, &policies, &holds, now);
                 report.summary = summarize(observed, selected, workload, &report.conditions, now);
+                report.warnings.extend(missing_gate(observed, workload));
                 (report, pod_placements(workload))
             })?;
 
@@ -136,6 +140,42 @@ pub(super) fn explain(
     report.warnings.extend(label_warning);
 
     Some(report)
+}
+
+/// Returns a warning if a load balancer targets the workload's pods, and their replacements do not wait for it.
+pub(super) fn missing_gate(
+    observed: &ObservedWorkloads,
+    workload: &Workload<'_>,
+) -> Option<String> {
+    let targets = &observed.pod_targets;
+    let deployment = workload.deployment;
+    let namespace = &deployment.namespace;
+    if !targets.has_services(namespace) || targets.injects_gate(namespace) {
+        return None;
+    }
+
+    let uids: HashSet<&str> = workload.active_pods().map(|pod| &*pod.uid).collect();
+    let pods: Vec<&PodSubset> = observed
+        .pods
+        .iter()
+        .filter(|pod| {
+            pod.metadata
+                .uid
+                .as_deref()
+                .is_some_and(|uid| uids.contains(uid))
+        })
+        .collect();
+    if pods.iter().any(|pod| pod.has_readiness_gate()) {
+        return None;
+    }
+
+    let service = targets.service_of(namespace, pods.first()?.metadata.labels.as_ref()?)?;
+    Some(format!(
+        "NoReadinessGate: the load balancer of Service {namespace}/{service} targets the pods of {}, so a replacement \
+         is Ready before it gets traffic, and a handover does not prevent an outage; label the namespace with \
+         {INJECT_READINESS_GATE}=enabled, and sleep longer in preStop",
+        deployment.title()
+    ))
 }
 
 pub(super) fn policies_in(observed: &ObservedWorkloads, namespace: &str) -> Vec<Policy> {

@@ -14,7 +14,9 @@ use serde::Serialize;
 use super::observed::{ObservedWorkloads, Selection};
 use super::pod::write_warnings;
 use super::unread::write_unread;
-use super::workload::{describe_source, policies_in, without_policy, workload_conditions};
+use super::workload::{
+    describe_source, missing_gate, policies_in, without_policy, workload_conditions,
+};
 
 /// The protection of the workloads in one namespace or in all.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -82,7 +84,8 @@ pub(super) fn explain(
     is_preview: bool,
     now: Timestamp,
 ) -> Report {
-    let mut verdicts = deployment_verdicts(observed, selection, now);
+    let mut missing_gates = Vec::new();
+    let mut verdicts = deployment_verdicts(observed, selection, now, &mut missing_gates);
     for ObjectRef {
         namespace, name, ..
     } in &observed.stateful_sets
@@ -119,7 +122,10 @@ pub(super) fn explain(
     Report {
         is_preview,
         workloads,
-        warnings: outages.chain(observed.warnings.iter().cloned()).collect(),
+        warnings: outages
+            .chain(observed.warnings.iter().cloned())
+            .chain(missing_gates)
+            .collect(),
         unread: observed.unread.clone(),
     }
 }
@@ -131,6 +137,7 @@ fn deployment_verdicts(
     observed: &ObservedWorkloads,
     selection: Selection<'_>,
     now: Timestamp,
+    warnings: &mut Vec<String>,
 ) -> Vec<(Id, Verdict)> {
     let default = &observed.settings.default_policy;
     let mut policies = HashMap::new();
@@ -143,7 +150,8 @@ fn deployment_verdicts(
         verdicts.extend(
             observed
                 .index
-                .with_deployment(&key, default, |selected, _, _| {
+                .with_deployment(&key, default, |selected, workload, _| {
+                    warnings.extend(missing_gate(observed, workload));
                     let DeploymentView {
                         namespace,
                         name,

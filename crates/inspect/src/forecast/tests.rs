@@ -7,6 +7,7 @@ mod members;
 mod ongoing;
 mod only_copy;
 mod operators;
+mod readiness_gates;
 mod releases;
 mod roles;
 mod second_copy;

@@ -8,7 +8,9 @@ use belay_core::eviction::Controller;
 use belay_core::labels::APP_NAME;
 use belay_core::managers::{Manager, ManagerKind};
 use belay_forecast::{FindingReason, MissingPods, Workload, WorkloadKind};
-use belay_objects::{Meta, Pod, PodDisruptionBudget, ReplicaSetOwners, ServiceRef, WorkloadRef};
+use belay_objects::{
+    Meta, Pod, PodDisruptionBudget, PodTargets, ReplicaSetOwners, ServiceRef, WorkloadRef,
+};
 use belay_plan_types::{Warning, WarningReason};
 use kube::core::{Selector, SelectorExt as _};
 
@@ -70,8 +72,16 @@ impl TrackedWorkload {
     }
 
     /// Returns the workload. A custom controller has no replica count if a budget that selects its pods has failed.
-    fn finish(self, failed_budgets: &HashMap<String, Vec<Selector>>) -> Workload {
+    fn finish(
+        self,
+        failed_budgets: &HashMap<String, Vec<Selector>>,
+        pod_targets: &PodTargets,
+    ) -> Workload {
         let mut workload = self.workload;
+        if pod_targets.injects_gate(&workload.namespace) {
+            workload.ungated_service = None;
+        }
+
         if let Some(labels) = &self.custom_labels
             && let Some(selectors) = failed_budgets.get(&workload.namespace)
             && selectors.iter().any(|selector| selector.matches(labels))
@@ -86,6 +96,7 @@ impl TrackedWorkload {
 /// The workloads of the pods that were added.
 pub(super) struct Workloads {
     pub(super) services: Services,
+    pub(super) pod_targets: PodTargets,
     specs: HashMap<ControllerKey, ControllerSpec>,
     set_owners: ReplicaSetOwners,
     positions: HashMap<ControllerKey, usize>,
@@ -98,9 +109,14 @@ pub(super) struct Workloads {
 }
 
 impl Workloads {
-    pub(super) fn new(Controllers { specs, set_owners }: Controllers, services: Services) -> Self {
+    pub(super) fn new(
+        Controllers { specs, set_owners }: Controllers,
+        services: Services,
+        pod_targets: PodTargets,
+    ) -> Self {
         Self {
             services,
+            pod_targets,
             specs,
             set_owners,
             positions: HashMap::new(),
@@ -126,6 +142,9 @@ impl Workloads {
 
         let tracked = &mut self.tracked[position];
         tracked.pod_count += 1;
+        if !pod.spec.readiness_gates.is_empty() {
+            tracked.workload.ungated_service = None;
+        }
         // A detached pod has already been replaced. So has a terminating one, unless it is an instance of a database.
         let is_replica = (pod.metadata.deletion_timestamp.is_none() || pod.instances().is_some())
             && pod.metadata.pod_controller() != Controller::Detached;
@@ -187,6 +206,10 @@ impl Workloads {
                 .iter()
                 .find(|service| service.is_local_load_balancer)
                 .map(|service| service.name.name.clone()),
+            ungated_service: self
+                .pod_targets
+                .service_of(&key.namespace, &first_pod.labels)
+                .map(str::to_owned),
             is_cluster_dns: DNS_LABELS
                 .iter()
                 .any(|(label, value)| first_pod.label(label) == Some(value)),
@@ -317,7 +340,7 @@ impl Workloads {
     pub(super) fn finish(self) -> Vec<Workload> {
         self.tracked
             .into_iter()
-            .map(|tracked| tracked.finish(&self.failed_budgets))
+            .map(|tracked| tracked.finish(&self.failed_budgets, &self.pod_targets))
             .collect()
     }
 }

@@ -185,3 +185,23 @@ async fn list_previews_which_workloads_the_values_protect() {
         );
     }
 }
+
+#[tokio::test]
+async fn load_balancer_without_a_readiness_gate_is_reported() {
+    let service = "{apiVersion: v1, kind: Service, metadata: {name: front, namespace: shop}, spec: {selector: {app: web}}}";
+    for (target_type, is_reported) in [("ip", true), ("instance", false)] {
+        let binding = format!(
+            "{{apiVersion: elbv2.k8s.aws/v1beta1, kind: TargetGroupBinding, metadata: {{name: a, namespace: shop}}, \
+             spec: {{targetType: {target_type}, serviceRef: {{name: front}}}}}}"
+        );
+        let dump = [DUMP, service, &binding].join("\n---\n");
+        let explainer = explainer(&dump, Some(PROTECTED));
+        let report = explainer.workload(WorkloadKind::Deployment, "shop", "web");
+        let report = json!(report.await.unwrap());
+        assert_eq!(
+            report["warnings"].to_string().contains("NoReadinessGate"),
+            is_reported,
+            "{report:#}"
+        );
+    }
+}

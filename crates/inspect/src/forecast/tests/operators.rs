@@ -324,3 +324,38 @@ fn node_with_zalando_primary_is_last() {
     let forecast = forecast_of(cluster, &Query::Drain(drain));
     assert_eq!(forecast.nodes[2].name, "node-1");
 }
+
+#[test]
+fn eviction_autoscaler_opens_its_budget_with_another_replica() {
+    let objects = |owner: &str, node_selector: &Value| {
+        let mut budget = budget("web", &json!({"app": "web"}));
+        budget["metadata"]["annotations"] = json!({"ownedBy": owner});
+        let mut objects = web(&json!({"replicas": 1}), None);
+        objects[0]["spec"]["nodeSelector"] = node_selector.clone();
+        objects.push(budget);
+        objects
+    };
+    let pinned = json!({"kubernetes.io/hostname": "node-1"});
+    let cases = [
+        Case {
+            name: "replica fits",
+            objects: objects("EvictionAutoScaler", &json!({})),
+            expected: &[BudgetManagedByOperator],
+        },
+        Case {
+            name: "no other node",
+            objects: objects("EvictionAutoScaler", &pinned),
+            expected: &[BudgetHeldByOperator, BudgetManagedByOperator],
+        },
+        Case {
+            name: "budget of a user",
+            objects: objects("platform-team", &json!({})),
+            expected: &[BudgetAllowsNone],
+        },
+    ];
+
+    for case in cases {
+        let forecast = drain_first_node(on_three_nodes(&case.objects), "kubectl");
+        assert_eq!(reasons(&forecast), case.expected, "{}", case.name);
+    }
+}

@@ -133,6 +133,7 @@
 - {apiVersion: belay.dev/v1alpha1, kind: EvictionHold, metadata: *meta}
 - {apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, metadata: *meta, spec: {evictionStrategy: LiveMigrate},
    status: {conditions: [{type: LiveMigratable, status: "True"}]}}
+- {apiVersion: elbv2.k8s.aws/v1beta1, kind: TargetGroupBinding, metadata: *meta, spec: {targetType: ip, serviceRef: {name: acme}}}
 - {apiVersion: belay.dev/v1alpha1, kind: ClusterSnapshot, format: 1, serverVersion: v1.36.1}
 - apiVersion: v1
   kind: ConfigMap

@@ -1,0 +1,115 @@
+//! AWS load balancers that target pods.
+
+use belay_forecast::{FindingReason, NodeSelection, Severity};
+use belay_objects::{AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE};
+
+use super::*;
+
+fn service(spec_type: &str) -> Value {
+    let spec = json!({"selector": {"app": "web"}, "type": spec_type});
+    object("v1", "Service", "front", &spec)
+}
+
+fn nlb(target_type: &str) -> Vec<Value> {
+    let mut service = service("LoadBalancer");
+    service["metadata"]["annotations"] =
+        json!({"service.beta.kubernetes.io/aws-load-balancer-nlb-target-type": target_type});
+    vec![service]
+}
+
+fn alb(target_type: &str, service_name: &str) -> Vec<Value> {
+    let spec = json!({"targetType": target_type, "serviceRef": {"name": service_name, "port": 80}});
+    let binding = object("elbv2.k8s.aws/v1beta1", "TargetGroupBinding", "k8s", &spec);
+    vec![service("ClusterIP"), binding]
+}
+
+/// What gives the replacement a readiness gate.
+#[derive(Clone, Copy, Debug)]
+enum Gate {
+    Nothing,
+    Label(&'static str, &'static str),
+    OnPod,
+}
+
+/// Returns a single replica that Belay hands over, behind the load balancer.
+fn objects(load_balancer: &[Value], gate: Gate) -> Vec<Value> {
+    let mut objects = web(&json!({"replicas": 1}), Some("Detach"));
+    let mut namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+    match gate {
+        Gate::Nothing => {}
+        Gate::Label(key, value) => namespace["metadata"]["labels"] = json!({key: value}),
+        Gate::OnPod => {
+            objects[0]["spec"]["readinessGates"] =
+                json!([{"conditionType": "target-health.elbv2.k8s.aws/k8s"}]);
+        }
+    }
+    objects.extend([
+        namespace,
+        belay(),
+        ready_node("node-1"),
+        ready_node("node-2"),
+    ]);
+    objects.extend_from_slice(load_balancer);
+    objects
+}
+
+#[test]
+fn ip_targets_need_a_readiness_gate() {
+    let load_balancers = [
+        ("NLB", nlb("ip"), true),
+        ("NLB with instance targets", nlb("instance"), false),
+        ("ALB", alb("ip", "front"), true),
+        ("ALB with instance targets", alb("instance", "front"), false),
+        ("ALB of another Service", alb("ip", "other"), false),
+    ];
+    let gates = [
+        (Gate::Nothing, false),
+        (Gate::Label(INJECT_READINESS_GATE, "enabled"), true),
+        (
+            Gate::Label(AUTO_MODE_INJECT_READINESS_GATE, "enabled"),
+            true,
+        ),
+        (Gate::Label(INJECT_READINESS_GATE, "true"), false),
+        (Gate::OnPod, true),
+    ];
+
+    for (name, load_balancer, targets_pods) in &load_balancers {
+        for (gate, is_gated) in gates {
+            for cluster in in_every_form(&objects(load_balancer, gate)) {
+                let drain = Drain {
+                    nodes: NodeSelection::All,
+                    ..drain_by("kubectl")
+                };
+                let forecast = forecast_of(cluster, &Query::Drain(drain));
+                let mut reasons = forecast.findings.iter().map(|finding| finding.reason);
+                assert_eq!(
+                    reasons.any(|reason| reason == FindingReason::NoReadinessGate),
+                    *targets_pods && !is_gated,
+                    "{name}, {gate:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn missing_gate_is_downtime_unless_an_older_pod_remains() {
+    for (has_other_pod, expected) in [(false, Severity::Downtime), (true, Severity::Warning)] {
+        let mut objects = objects(&nlb("ip"), Gate::Nothing);
+        if has_other_pod {
+            let mut other = owned(pod("web-abc-2"), "apps/v1", "ReplicaSet", "web-abc");
+            other["spec"]["nodeName"] = json!("node-2");
+            objects.push(other);
+        }
+
+        let drain = Drain {
+            nodes: NodeSelection::Named(vec!["node-1".into()]),
+            ..drain_by("kubectl")
+        };
+        let forecast = forecast_of(cluster(&objects), &Query::Drain(drain));
+        let mut findings = forecast.findings.iter();
+        let finding = findings.find(|finding| finding.reason == FindingReason::NoReadinessGate);
+        assert_eq!(finding.map(|finding| finding.severity), Some(expected));
+    }
+}
