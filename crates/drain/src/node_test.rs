@@ -26,9 +26,9 @@ pub const TEST_IMAGE: &str = "busybox:1.37.0";
 const CLUSTER_IP_CHECK: &str =
     r#"nc -w 2 "$KUBERNETES_SERVICE_HOST" "$KUBERNETES_SERVICE_PORT" < /dev/null"#;
 
-/// Fetches a response that fills a packet. If a wrong MTU drops that packet, `wget` hangs until the probe times out. It
-/// exits with 1 if the API server rejects anonymous requests, and then only the TLS handshake was large.
-const LARGE_PACKETS_CHECK: &str = r#"wget -q -Y off -T 5 -O /dev/null "https://${KUBERNETES_PORT#tcp://}/livez?verbose"; [ $? -le 1 ]"#;
+/// Fetches a response that fills a packet. If a wrong MTU drops that packet, `wget` hangs. It exits
+/// with 1 if the API server rejects anonymous requests, and then only the TLS handshake was large.
+const LARGE_PACKETS_CHECK: &str = r#"timeout 2 wget -q -Y off -O /dev/null "https://${KUBERNETES_PORT#tcp://}/livez?verbose"; [ $? -le 1 ]"#;
 
 /// BusyBox's `nslookup` fails if any search domain lacks the name, so this completes the name itself. The kubelet writes
 /// `svc.CLUSTER-DOMAIN` as the second search domain (`generateSearchesForDNSClusterFirst` in `pkg/kubelet/network/dns`).
@@ -107,7 +107,7 @@ pub(crate) fn manifest(
         containers: containers(image, parts),
         // A runtime that has just started can fail once.
         restart_policy: Some("OnFailure".to_owned()),
-        // `wget` orphans its TLS process, which only the sandbox's first process would reap.
+        // `timeout` and `wget` orphan processes. The sandbox's first process reaps those, but `sleep` would not.
         share_process_namespace: Some(true),
         node_selector: os.map(|os| [(OS.to_owned(), os.clone())].into()),
         tolerations: Some(vec![Toleration {
