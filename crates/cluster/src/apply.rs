@@ -411,8 +411,8 @@ impl Applier {
 
     async fn mark_pod(&self, pod: &ObjectRef, detach: Option<&Detachment>) -> ActionResult {
         let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach));
-        let has_written = self.write("Pod", describe_pod(pod), write).await?;
-        Ok((has_written && detach.is_some()).then(|| Superseded {
+        self.write("Pod", describe_pod(pod), write).await?;
+        Ok(detach.map(|_| Superseded {
             uid: pod.uid.clone(),
             version: Superseded::ATTACHED.to_owned(),
         }))

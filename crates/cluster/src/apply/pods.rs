@@ -68,12 +68,12 @@ pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::
 }
 
 /// Reads a pod's metadata, of which the cache has too few fields, and writes the changes that `decide` returns for it.
-/// Starts again after a conflict, up to a limit. Does nothing if the pod is terminating or gone. Returns whether it wrote.
+/// Starts again after a conflict, up to a limit. Does nothing if the pod is terminating or gone.
 pub async fn update_held_pod(
     client: &Client,
     pod: &ObjectRef,
     decide: impl Fn(&ObjectMeta) -> Changes,
-) -> kube::Result<bool> {
+) -> kube::Result<()> {
     /// The kubelet's status updates can conflict with the write.
     const ATTEMPTS: usize = 3;
 
@@ -81,18 +81,18 @@ pub async fn update_held_pod(
     let mut attempt = 1;
     loop {
         let Some(meta) = read_metadata(&api, pod).await? else {
-            return Ok(false);
+            return Ok(());
         };
         let changes = decide(&meta);
         if changes.is_empty() {
-            return Ok(false);
+            return Ok(());
         }
 
         match patch_held_pod(client, &object_ref(&meta), &changes).await {
             Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => {
                 attempt += 1;
             }
-            result => return result.map(|()| true),
+            result => return result,
         }
     }
 }
