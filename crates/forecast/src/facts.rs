@@ -6,7 +6,7 @@ use belay_core::managers::{Manager, ManagerKind};
 use belay_core::operators::{Operator, Role};
 use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
-use belay_objects::{LabelSelector, RelatedKind, ServiceRef, VmEviction};
+use belay_objects::{LabelSelector, PodTarget, RelatedKind, ServiceRef, VmEviction};
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
 
@@ -157,8 +157,10 @@ pub struct Workload {
     pub accepted: Vec<FindingReason>,
     /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
     pub local_load_balancer: Option<String>,
-    /// A Service whose load balancer targets the workload's pods, if new pods get no readiness gate.
-    pub ungated_service: Option<String>,
+    /// A Service whose load balancer targets the workload's pods.
+    pub pod_target: Option<PodTarget>,
+    /// New pods are Ready only once that load balancer uses them.
+    pub has_readiness_gate: bool,
     pub is_cluster_dns: bool,
     /// The strategy is `Recreate`, which indicates that two pods must not run together.
     pub is_recreated: bool,

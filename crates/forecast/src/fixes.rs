@@ -20,7 +20,7 @@ pub(crate) use second_copy::{
     evidence_for_second_replica, must_stop_promptly, risk_of_second_replica,
 };
 
-use belay_objects::{AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE};
+use belay_objects::PodTarget;
 
 use crate::facts::{OnlyCopy, Termination, WorkloadKind};
 use crate::inventory::Inventory;
@@ -40,6 +40,8 @@ pub(crate) const TOLERATES_CORDON: &str =
     "# In the pod template, give each toleration the key of a taint that the pod needs.";
 pub(crate) const NO_PRE_STOP: &str = "# Unless the application delays its own shutdown, add to its container:\n\
      # lifecycle: {preStop: {sleep: {seconds: 5}}}";
+pub(crate) const LOAD_BALANCER_SLEEP: &str = "# Sleep in preStop until the load balancer stops sending requests, such as for 60 seconds.\n\
+     # Set a longer terminationGracePeriodSeconds than that.";
 pub(crate) const PREEMPTED: &str = "# Add capacity for the pod that preempts, or give this workload a PriorityClass\n\
                                     # with at least the same priority.";
 pub(crate) const UNMANAGED_POD: &str =
@@ -194,14 +196,11 @@ pub(crate) fn local_traffic_policy(sleep_seconds: u64) -> String {
     ))
 }
 
-pub(crate) fn no_readiness_gate(namespace: &str) -> String {
-    let advice = comment(&format!(
-        "Also sleep in preStop until the load balancer has stopped sending requests, for example for 60 seconds. \
-         On EKS Auto Mode, the label is {AUTO_MODE_INJECT_READINESS_GATE}."
-    ));
+pub(crate) fn no_readiness_gate(namespace: &str, target: &PodTarget) -> String {
     format!(
-        "kubectl label namespace {} {INJECT_READINESS_GATE}=enabled\n{advice}",
-        safe(namespace)
+        "kubectl label --overwrite namespace {} {}=enabled\n{LOAD_BALANCER_SLEEP}",
+        safe(namespace),
+        target.gate_label
     )
 }
 

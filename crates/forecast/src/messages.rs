@@ -6,6 +6,7 @@ use belay_core::operators::{Operator, Requirement};
 use belay_core::wording::abbreviated_list;
 use belay_decide::evictors::format_duration;
 use belay_decide::policy::Mode;
+use belay_objects::PodTarget;
 use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
 use crate::facts::{OnlyCopy, Termination, Workload, WorkloadKind};
@@ -310,11 +311,11 @@ pub(crate) fn local_traffic_policy(workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn no_readiness_gate(workload: &Workload) -> String {
-    let service = workload.ungated_service.as_deref().unwrap_or_default();
+pub(crate) fn no_readiness_gate(target: &PodTarget) -> String {
     format!(
-        "The load balancer of Service {service} targets pods, which have no readiness gate. A replacement is Ready \
-         before it gets traffic, so neither a handover nor a budget waits for the load balancer."
+        "The load balancer of Service {} targets pods that have no readiness gate. It can use a new pod minutes after \
+         that pod is Ready, and neither a handover nor a budget waits for that. Requests fail if no older pod remains.",
+        target.service
     )
 }
 
@@ -329,7 +330,9 @@ pub(crate) fn held_by_operator(
         Requirement::ReadyStandby | Requirement::MovableStandby => {
             "no standby is ready on a schedulable node, or an instance is not ready"
         }
-        Requirement::ExtraReplica => "another replica is rejected, has no node, or is not ready",
+        Requirement::ExtraReplica => {
+            "another replica is rejected, has no node, or does not make enough pods ready"
+        }
         _ => "a pod on another node is Pending or not ready",
     };
     format!("{title} denies the eviction. {name} does not open it, because {cause}.")

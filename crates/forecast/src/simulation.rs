@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::ZONE;
+use belay_core::operators::Operator;
 use belay_core::wording::{MAX_SHOWN, list_at_most};
 use belay_decide::evictors::Upgrade;
 use belay_objects::Options;
@@ -205,6 +206,7 @@ fn closed_min_available(inventory: &Inventory<'_>) -> Option<Warning> {
         .filter(|budget| inventory.is_closed(**budget))
         .map(|budget| &inventory.budget(*budget).object)
         .filter(|object| object.spec.min_available.is_some())
+        .filter(|object| object.operator() != Some(Operator::EvictionAutoscaler))
         .map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
         .collect();
     if closed.is_empty() {

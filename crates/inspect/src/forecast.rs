@@ -334,6 +334,7 @@ impl<'a> FactsBuilder<'a> {
         let missing_pods = self.workloads.missing_pods();
         let workloads = self.workloads.finish();
         warnings.extend(warnings::inferred_replicas(&workloads));
+        warnings.extend(warnings::missing_bindings(self.related, &workloads));
 
         let mut facts = Facts {
             belay: installation.state,

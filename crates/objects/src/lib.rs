@@ -96,9 +96,7 @@ pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,
     PodTerm, PreferredNodeTerm, PreferredPodTerm, SpreadConstraint,
 };
-pub use pod_targets::{
-    AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE, PodTargets, TargetGroupBinding,
-};
+pub use pod_targets::{PodTarget, PodTargets, ReadinessGate, TARGET_HEALTH, TargetGroupBinding};
 pub use policy::{
     DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject,
     PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,

@@ -226,12 +226,13 @@ pub struct PodSpec {
         skip_serializing_if = "is_default"
     )]
     pub scheduling_gates: Vec<Gate>,
+    /// Only the gate of an AWS load balancer.
     #[serde(
         default,
-        deserialize_with = "or_default",
+        deserialize_with = "crate::pod_targets::target_health_gate",
         skip_serializing_if = "is_default"
     )]
-    pub readiness_gates: Vec<Present>,
+    pub readiness_gates: Vec<crate::ReadinessGate>,
     #[serde(
         default,
         deserialize_with = "or_default",

@@ -2,18 +2,42 @@
 //!
 //! Source: kubernetes-sigs/aws-load-balancer-controller, `docs/deploy/pod_readiness_gate.md`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::meta::{Meta, identity};
 use crate::{Service, ServiceRef, is_default, or_default};
 
 /// With the value `enabled`, the AWS Load Balancer Controller adds a readiness gate to the namespace's new pods.
-pub const INJECT_READINESS_GATE: &str = "elbv2.k8s.aws/pod-readiness-gate-inject";
+const INJECT_GATE: &str = "elbv2.k8s.aws/pod-readiness-gate-inject";
 
 /// EKS Auto Mode has its own controller, which reads only this label.
-pub const AUTO_MODE_INJECT_READINESS_GATE: &str = "eks.amazonaws.com/pod-readiness-gate-inject";
+const AUTO_MODE_INJECT_GATE: &str = "eks.amazonaws.com/pod-readiness-gate-inject";
+
+/// How the condition type of the gate starts, with both controllers.
+pub const TARGET_HEALTH: &str = "target-health";
+
+/// One of a pod's `readinessGates`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReadinessGate {
+    #[serde(default, deserialize_with = "or_default")]
+    pub condition_type: String,
+}
+
+/// Reads only whether a load balancer has a gate. The rest of its type is the name of a binding.
+pub(crate) fn target_health_gate<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<ReadinessGate>, D::Error> {
+    let mut gates: Vec<ReadinessGate> = or_default(from)?;
+    gates.retain(|gate| gate.condition_type.starts_with(TARGET_HEALTH));
+    gates.truncate(1);
+    for gate in &mut gates {
+        gate.condition_type.truncate(TARGET_HEALTH.len());
+    }
+    Ok(gates)
+}
 
 /// Connects a Service to a target group. The controller creates one for each backend of an ALB or NLB.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +55,7 @@ pub struct TargetGroupBinding {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Spec {
-    /// The controller's webhook sets it if it is omitted.
+    /// If a manifest omits it, the controller's webhook copies it from the target group.
     #[serde(
         default,
         deserialize_with = "or_default",
@@ -43,12 +67,21 @@ struct Spec {
     service_ref: ServiceRef,
 }
 
+/// A Service whose load balancer targets pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodTarget {
+    pub service: String,
+    /// The namespace label with which the load balancer's controller adds a readiness gate.
+    pub gate_label: &'static str,
+    selector: BTreeMap<String, String>,
+}
+
 /// The Services whose load balancer targets pods, and the namespaces that give those pods a readiness gate.
 #[derive(Debug, Default)]
 pub struct PodTargets {
-    /// The names and selectors of the Services, by namespace.
-    services: HashMap<String, Vec<(String, BTreeMap<String, String>)>>,
-    gated_namespaces: HashSet<String>,
+    by_namespace: HashMap<String, Vec<PodTarget>>,
+    /// Pairs of a namespace and a label that is enabled on it.
+    enabled_labels: BTreeSet<(String, &'static str)>,
 }
 
 impl PodTargets {
@@ -66,39 +99,52 @@ impl PodTargets {
         for Service { metadata, spec } in services {
             let key = (metadata.namespace, metadata.name);
             let is_annotated = spec.targets_pods && spec.has_node_ports();
-            if (is_annotated || bound.contains(&key)) && !spec.selector.is_empty() {
-                let (namespace, name) = key;
-                let local = targets.services.entry(namespace).or_default();
-                local.push((name, spec.selector));
+            if spec.selector.is_empty() || !(is_annotated || bound.contains(&key)) {
+                continue;
             }
+
+            let (namespace, service) = key;
+            let gate_label = if spec.is_auto_mode() {
+                AUTO_MODE_INJECT_GATE
+            } else {
+                INJECT_GATE
+            };
+            targets
+                .by_namespace
+                .entry(namespace)
+                .or_default()
+                .push(PodTarget {
+                    service,
+                    gate_label,
+                    selector: spec.selector,
+                });
         }
         targets
     }
 
     pub fn add_namespace(&mut self, namespace: &Meta) {
-        let injects = [INJECT_READINESS_GATE, AUTO_MODE_INJECT_READINESS_GATE]
-            .iter()
-            .any(|label| namespace.label(label) == Some("enabled"));
-        if injects {
-            self.gated_namespaces.insert(namespace.name.clone());
+        for label in [INJECT_GATE, AUTO_MODE_INJECT_GATE] {
+            if namespace.label(label) == Some("enabled") {
+                self.enabled_labels.insert((namespace.name.clone(), label));
+            }
         }
     }
 
-    /// Returns whether the namespace's new pods get a readiness gate. Otherwise only a running pod's gate shows that its
+    /// Returns whether the target's new pods get a readiness gate. Otherwise only a running pod's gate shows that its
     /// template, or a webhook with other selectors, adds one.
-    pub fn injects_gate(&self, namespace: &str) -> bool {
-        self.gated_namespaces.contains(namespace)
+    pub fn injects_gate(&self, namespace: &str, target: &PodTarget) -> bool {
+        let label = (namespace.to_owned(), target.gate_label);
+        self.enabled_labels.contains(&label)
     }
 
     pub fn has_services(&self, namespace: &str) -> bool {
-        self.services.contains_key(namespace)
+        self.by_namespace.contains_key(namespace)
     }
 
     /// Returns a Service whose load balancer targets a pod with these labels.
-    pub fn service_of(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Option<&str> {
+    pub fn find(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Option<&PodTarget> {
         let is_set = |(key, value): (&String, &String)| labels.get(key) == Some(value);
-        let mut services = self.services.get(namespace)?.iter();
-        let (name, _) = services.find(|(_, selector)| selector.iter().all(is_set))?;
-        Some(name)
+        let mut targets = self.by_namespace.get(namespace)?.iter();
+        targets.find(|target| target.selector.iter().all(is_set))
     }
 }

@@ -14,6 +14,8 @@ const TARGET_TYPE_KEYS: [&str; 2] = [
     "service.beta.kubernetes.io/aws-load-balancer-type",
 ];
 
+const AUTO_MODE_CLASS: &str = "eks.amazonaws.com/nlb";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "FullService")]
 pub struct Service {
@@ -45,12 +47,23 @@ pub struct ServiceSpec {
         skip_serializing_if = "is_default"
     )]
     pub external_traffic_policy: String,
+    /// Empty unless it is the class of EKS Auto Mode.
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
+    pub load_balancer_class: String,
     /// The load balancer sends traffic directly to pods. It is derived from annotations, which are not stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub targets_pods: bool,
 }
 
 impl ServiceSpec {
+    pub(crate) fn is_auto_mode(&self) -> bool {
+        self.load_balancer_class == AUTO_MODE_CLASS
+    }
+
     pub fn has_node_ports(&self) -> bool {
         matches!(self.type_.as_str(), "LoadBalancer" | "NodePort")
     }
@@ -98,6 +111,9 @@ impl From<FullService> for Service {
         let mut target_types = metadata.annotations.0.values();
         if target_types.any(|value| value == "ip" || value == "nlb-ip") {
             spec.targets_pods = true;
+        }
+        if !spec.is_auto_mode() {
+            spec.load_balancer_class.clear();
         }
 
         Self {

@@ -7,7 +7,7 @@ mod from_objects;
 
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_decide::view::handover::SLOT_ANNOTATION;
-use belay_objects::{HandoverSpec, ScalerSpec};
+use belay_objects::{HandoverSpec, ReadinessGate, ScalerSpec, TARGET_HEALTH};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{
@@ -36,8 +36,10 @@ pub struct PodSubset {
 }
 
 impl PodSubset {
-    pub fn has_readiness_gate(&self) -> bool {
-        !self.spec.readiness_gates.is_empty()
+    /// Returns whether the pod is Ready only once an AWS load balancer uses it.
+    pub fn has_target_health_gate(&self) -> bool {
+        let mut gates = self.spec.readiness_gates.iter();
+        gates.any(|gate| gate.condition_type.starts_with(TARGET_HEALTH))
     }
 }
 
@@ -53,12 +55,6 @@ pub(crate) struct PodSpec {
     pub(crate) tolerations: Vec<belay_objects::Toleration>,
     #[serde(default)]
     pub(crate) readiness_gates: Vec<ReadinessGate>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ReadinessGate {
-    pub(crate) condition_type: String,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]

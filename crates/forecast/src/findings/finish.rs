@@ -251,7 +251,7 @@ impl FindingDraft<'_> {
             && self
                 .pods()
                 .all(|pod| !self.inventory.runs_to_completion(pod));
-        if restarts_in_place {
+        if restarts_in_place || self.reason == FindingReason::NoReadinessGate {
             Course::Restart
         } else {
             Course::Other
@@ -322,6 +322,9 @@ impl FindingDraft<'_> {
             FindingReason::NodeDataLost => {
                 constant(messages::NODE_DATA_LOST, fixes::NODE_DATA_LOST)
             }
+            FindingReason::NoPreStop if workload.pod_target.is_some() => {
+                constant(messages::NO_PRE_STOP, fixes::LOAD_BALANCER_SLEEP)
+            }
             FindingReason::NoPreStop => constant(messages::NO_PRE_STOP, fixes::NO_PRE_STOP),
             FindingReason::UnmanagedPod => constant(messages::UNMANAGED_POD, fixes::UNMANAGED_POD),
             FindingReason::PodLeftOnNode => {
@@ -344,10 +347,12 @@ impl FindingDraft<'_> {
                     fix: fixes::local_traffic_policy(sleep.unwrap_or(0)),
                 }
             }
-            FindingReason::NoReadinessGate => Description {
-                message: messages::no_readiness_gate(workload),
-                fix: fixes::no_readiness_gate(&workload.namespace),
-            },
+            FindingReason::NoReadinessGate if let Some(target) = &workload.pod_target => {
+                Description {
+                    message: messages::no_readiness_gate(target),
+                    fix: fixes::no_readiness_gate(&workload.namespace, target),
+                }
+            }
             FindingReason::MinReadySecondsIgnored => {
                 let has_rule = self
                     .pods()

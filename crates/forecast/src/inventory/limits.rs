@@ -248,10 +248,13 @@ impl Inventory<'_> {
         });
         let can_react = match profile.requirement {
             Requirement::None | Requirement::ReadyElsewhere => true,
-            Requirement::ExtraReplica => budget
-                .pods
-                .iter()
-                .all(|pod| !self.workload_of(*pod).is_recreated),
+            Requirement::ExtraReplica => {
+                // Any other limit grows with the replicas.
+                let is_absolute =
+                    matches!(budget.object.spec.min_available, Some(IntOrText::Int(_)));
+                let is_recreated = |pod: &PodIndex| self.workload_of(*pod).is_recreated;
+                is_absolute && !budget.pods.iter().any(is_recreated)
+            }
             Requirement::ReadyStandby => budget.pods.iter().any(|pod| self.has_standby(*pod)),
             Requirement::MovableStandby => budget
                 .pods

@@ -3,6 +3,8 @@
 //! An operator is assumed to react in 30 seconds. Strimzi reacts only for its Kafka and `ZooKeeper` pods. A Longhorn
 //! instance manager belongs to its node, so it is lost without a finding for data loss.
 
+use std::collections::BTreeSet;
+
 use belay_core::operators::{Operator, Requirement};
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
@@ -17,7 +19,7 @@ use crate::{fixes, messages};
 /// The assumed time until an operator lets the drain continue.
 pub(super) const OPERATOR_SECONDS: u64 = 30;
 
-/// When the forecast checks again whether an operator can add a replica, if the first has lost its node.
+/// How long the forecast waits for the replica that an operator adds.
 const EXTRA_REPLICA_SECONDS: u64 = 3600;
 
 /// What the operators have done so far.
@@ -25,6 +27,8 @@ const EXTRA_REPLICA_SECONDS: u64 = 3600;
 pub(super) struct Operators {
     /// The pods whose operator could not open the budget, move the role, or migrate the virtual machine.
     pub(super) stalled: Vec<PodIndex>,
+    /// The pods, with their generation, for which an operator has added a replica.
+    surged: BTreeSet<(PodIndex, u32)>,
 }
 
 impl Run<'_> {
@@ -100,7 +104,7 @@ impl Run<'_> {
         let requirement = gate.operator.profile().requirement;
         let can_open = match requirement {
             Requirement::None => true,
-            Requirement::ExtraReplica if self.add_replica(pod) => return,
+            Requirement::ExtraReplica if self.add_replica(pod, node) => return,
             Requirement::ExtraReplica => !self.is_denied_by_budgets(pod),
             Requirement::ReadyStandby => self.promote_standby(pod, requirement),
             Requirement::MovableStandby => {
@@ -131,20 +135,33 @@ impl Run<'_> {
         }
     }
 
-    /// Starts another replica, which takes the pod's place as in a handover. Returns false if it would not become ready.
-    fn add_replica(&mut self, pod: PodIndex) -> bool {
-        if !self.inventory.becomes_ready(pod) {
+    /// Starts another replica, which takes the pod's place as in a handover. Returns false if that would not open the
+    /// budget, or if an earlier replica did not.
+    fn add_replica(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
+        let attempt = (pod, self.replica(pod).generation);
+        if !self.inventory.becomes_ready(pod)
+            || self.is_denied_by_budgets_with(pod, 1)
+            || self.operators.surged.contains(&attempt)
+        {
             return false;
         }
 
         let deadline = self.now + EXTRA_REPLICA_SECONDS;
         self.denied.set(pod, Denial::handover_until(deadline));
         self.place_surge_pod(pod);
-        let has_node = self.denied.get(pod).is_some_and(Denial::has_surge_pod);
-        if has_node {
-            self.schedule(deadline, pod, EventKind::HandoverExpires);
+        match self.denied.get(pod) {
+            Some(Denial::Handover {
+                surge: Some(other), ..
+            }) if other != node => {
+                self.operators.surged.insert(attempt);
+                self.schedule(deadline, pod, EventKind::HandoverExpires);
+                true
+            }
+            _ => {
+                self.cancel_handover(pod);
+                false
+            }
         }
-        has_node
     }
 
     /// Lets the stalled operators try again, because a pod is ready or gone, or the client has finished with a node.

@@ -59,8 +59,9 @@ impl Run<'_> {
         if is_serving && inventory.workload_of(pod).local_load_balancer.is_some() {
             self.report(pod, FindingReason::LocalTrafficPolicy, node, false);
         }
-        if is_serving && is_real && inventory.workload_of(pod).ungated_service.is_some() {
-            self.report_missing_gate(pod, node, cause);
+        let workload = inventory.workload_of(pod);
+        if is_serving && is_real && workload.pod_target.is_some() && !workload.has_readiness_gate {
+            self.report_missing_gate(pod, node);
         }
 
         // These are as certain as the removal.
@@ -91,28 +92,21 @@ impl Run<'_> {
         }
     }
 
-    /// Reports an outage if only pods remain that Kubernetes counts as ready, but the load balancer does not use yet.
-    fn report_missing_gate(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause) {
-        let others = self.siblings(pod).iter().filter(|other| **other != pod);
-        let mut ready = others
-            .map(|other| self.replica(*other))
-            .filter(|other| other.is_ready)
-            .peekable();
-
-        // Without a ready pod, `NoReplicaLeft` reports the outage.
-        let looks_available = cause == Cause::HandedOver || ready.peek().is_some();
-        let has_target = ready.any(|other| {
+    /// Reports an outage unless a pod remains that the load balancer already uses.
+    fn report_missing_gate(&mut self, pod: PodIndex, node: NodeIndex) {
+        let is_target = |other: &PodIndex| {
+            let replica = self.replica(*other);
             // A pod that was handed over has only the time of its removal.
-            let replaced_at = other.removal.map(|removal| removal.second);
-            other
-                .ready_since
-                .max(replaced_at)
-                .is_none_or(|since| since + REGISTRATION_SECONDS <= self.now)
-        });
-        let severity = if looks_available && !has_target {
-            Severity::Downtime
-        } else {
+            let replaced_at = replica.removal.map(|removal| removal.second);
+            let since = replica.ready_since.max(replaced_at);
+            let is_registered = since.is_none_or(|since| since + REGISTRATION_SECONDS <= self.now);
+            *other != pod && replica.is_ready && is_registered
+        };
+
+        let severity = if self.siblings(pod).iter().any(is_target) {
             Severity::Warning
+        } else {
+            Severity::Downtime
         };
         self.report_as(severity, pod, FindingReason::NoReadinessGate, node, false);
     }

@@ -12,9 +12,9 @@ use belay_decide::policy::{
 use belay_decide::policy_status::{Condition, conditions, evidence};
 use belay_decide::pre_stop;
 use belay_decide::removers::{PodFacts, budget_denial};
+use belay_decide::view::WorkloadKind;
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{AutoscalerView, DeploymentView, Strategy};
-use belay_objects::INJECT_READINESS_GATE;
 use belay_report::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
 use schemars::JsonSchema;
@@ -150,7 +150,7 @@ pub(super) fn missing_gate(
     let targets = &observed.pod_targets;
     let deployment = workload.deployment;
     let namespace = &deployment.namespace;
-    if !targets.has_services(namespace) || targets.injects_gate(namespace) {
+    if !targets.has_services(namespace) {
         return None;
     }
 
@@ -165,16 +165,20 @@ pub(super) fn missing_gate(
                 .is_some_and(|uid| uids.contains(uid))
         })
         .collect();
-    if pods.iter().any(|pod| pod.has_readiness_gate()) {
+    let target = targets.find(namespace, pods.first()?.metadata.labels.as_ref()?)?;
+    if targets.injects_gate(namespace, target)
+        || pods.iter().any(|pod| pod.has_target_health_gate())
+    {
         return None;
     }
 
-    let service = targets.service_of(namespace, pods.first()?.metadata.labels.as_ref()?)?;
     Some(format!(
-        "NoReadinessGate: the load balancer of Service {namespace}/{service} targets the pods of {}, so a replacement \
-         is Ready before it gets traffic, and a handover does not prevent an outage; label the namespace with \
-         {INJECT_READINESS_GATE}=enabled, and sleep longer in preStop",
-        deployment.title()
+        "NoReadinessGate: the load balancer of Service {namespace}/{} targets the pods of {}, so a replacement is \
+         Ready before it gets traffic, and a handover does not prevent an outage; label the namespace with \
+         {}=enabled, and sleep longer in preStop",
+        target.service,
+        deployment.title(),
+        target.gate_label
     ))
 }
 
@@ -371,10 +375,12 @@ pub(super) fn without_policy(
         let message = "evictionHold.defaultPolicy.exclude selects the workload";
         ("Excluded", message.to_owned())
     } else {
-        let message = format!(
-            "set evictionHold.defaultPolicy.enabled, or annotate the workload with {HANDOVER_ANNOTATION}=Auto; the \
-             default policy covers only Deployments"
-        );
+        let annotate = format!("annotate the workload with {HANDOVER_ANNOTATION}=Auto");
+        let message = if deployment.kind == WorkloadKind::Deployment {
+            format!("set evictionHold.defaultPolicy.enabled, or {annotate}")
+        } else {
+            format!("{annotate}; the default policy covers only Deployments")
+        };
         ("NotOptedIn", message)
     }
 }

@@ -124,12 +124,14 @@ impl Installation {
     /// Returns what is assumed about the installation, because the input does not show it.
     pub fn warnings(&self) -> Vec<Warning> {
         let hint = if self.has_config_flag {
-            " Use --config to specify another."
+            " Use --config."
         } else {
             ""
         };
         let unknown_config = self.config_problem.iter().map(|problem| {
-            format!("Belay is installed, but {problem}. The result assumes the default configuration.{hint}")
+            format!(
+                "Belay is installed, but {problem}. The default configuration is assumed.{hint}"
+            )
         });
 
         unknown_config

@@ -39,6 +39,19 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
     warnings
 }
 
+/// Warns if the AWS Load Balancer Controller runs, but its bindings were not requested.
+pub(super) fn missing_bindings(related: &Related, workloads: &[Workload]) -> Option<Warning> {
+    let has_controller = workloads
+        .iter()
+        .any(|workload| workload.name.contains("aws-load-balancer-controller"));
+    if !has_controller || related.has_read(RelatedKind::TargetGroupBinding) {
+        return None;
+    }
+    Some(partial(
+        "The input has no TargetGroupBindings, so the readiness gates of pods behind an ALB are not checked.",
+    ))
+}
+
 /// Returns the warning that lists what the oldest snapshot of the input lacks.
 fn old_snapshot(related: &Related) -> Option<Warning> {
     let lacks = if related.has_old_snapshot {

@@ -78,8 +78,8 @@ impl TrackedWorkload {
         pod_targets: &PodTargets,
     ) -> Workload {
         let mut workload = self.workload;
-        if pod_targets.injects_gate(&workload.namespace) {
-            workload.ungated_service = None;
+        if let Some(target) = &workload.pod_target {
+            workload.has_readiness_gate |= pod_targets.injects_gate(&workload.namespace, target);
         }
 
         if let Some(labels) = &self.custom_labels
@@ -142,9 +142,7 @@ impl Workloads {
 
         let tracked = &mut self.tracked[position];
         tracked.pod_count += 1;
-        if !pod.spec.readiness_gates.is_empty() {
-            tracked.workload.ungated_service = None;
-        }
+        tracked.workload.has_readiness_gate |= !pod.spec.readiness_gates.is_empty();
         // A detached pod has already been replaced. So has a terminating one, unless it is an instance of a database.
         let is_replica = (pod.metadata.deletion_timestamp.is_none() || pod.instances().is_some())
             && pod.metadata.pod_controller() != Controller::Detached;
@@ -206,10 +204,10 @@ impl Workloads {
                 .iter()
                 .find(|service| service.is_local_load_balancer)
                 .map(|service| service.name.name.clone()),
-            ungated_service: self
+            pod_target: self
                 .pod_targets
-                .service_of(&key.namespace, &first_pod.labels)
-                .map(str::to_owned),
+                .find(&key.namespace, &first_pod.labels)
+                .cloned(),
             is_cluster_dns: DNS_LABELS
                 .iter()
                 .any(|(label, value)| first_pod.label(label) == Some(value)),

@@ -1,5 +1,7 @@
 //! Groups the findings of a forecast into sections and entries.
 
+use std::collections::BTreeSet;
+
 use belay_core::wording::{MAX_SHOWN, list_at_most, plural};
 use belay_forecast::{Estimate, Finding, FindingReason, Forecast, Harm, Severity};
 
@@ -73,6 +75,9 @@ impl Entry<'_> {
 fn fix_title(finding: &Finding) -> String {
     match &finding.fix_title {
         Some(fix) => format!("Fix: {fix}"),
+        None if finding.reason == FindingReason::NoReadinessGate => {
+            "Fix: a readiness gate".to_owned()
+        }
         None => "No verified fix".to_owned(),
     }
 }
@@ -95,6 +100,8 @@ enum Group<'a> {
     Advice(FindingReason, &'a str),
     /// The title of the verified fix, if there is one.
     Fix(FindingReason, Option<&'a str>),
+    /// The fixes differ only in their command.
+    MissingGate,
     PlatformRestart,
     Warning(FindingReason),
 }
@@ -168,7 +175,7 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
 
     if let Some(policy) = policy {
         let section = Section {
-            title: "Workloads that Belay's default policy would protect",
+            title: "Downtime that Belay's default policy would prevent",
             command: policy.command,
             entries: vec![titled(list_at_most(policy.workloads, MAX_NAMED), None)],
         };
@@ -197,7 +204,9 @@ fn collapse(severity: Severity, findings: Vec<&Finding>, is_short: bool) -> Vec<
     // In a long summary, a workload with several causes of downtime is listed once, with the most harmful one.
     let is_once_per_workload = severity == Severity::Downtime && !is_short;
     let duplicates = grouped(findings, |finding| {
-        let reason = (!is_once_per_workload).then_some(finding.reason);
+        // The other fixes do not help without a readiness gate.
+        let is_separate = !is_once_per_workload || finding.reason == FindingReason::NoReadinessGate;
+        let reason = is_separate.then_some(finding.reason);
         (&finding.workload, reason)
     });
     let distinct = duplicates
@@ -224,7 +233,7 @@ fn group_of(finding: &Finding, position: usize, is_short: bool) -> Group<'_> {
         _ if is_short => Group::Own(position),
         Severity::DataLoss if !finding.fix_verified => Group::Advice(reason, &finding.advice),
         Severity::Blocked | Severity::DataLoss if position < MAX_LISTED => Group::Own(position),
-        _ if reason == FindingReason::NoReadinessGate => Group::Advice(reason, &finding.advice),
+        _ if reason == FindingReason::NoReadinessGate => Group::MissingGate,
         _ if finding.impact.is_platform_restart => Group::PlatformRestart,
         _ => Group::Fix(reason, finding.fix_title.as_deref()),
     }
@@ -234,13 +243,21 @@ fn group_of(finding: &Finding, position: usize, is_short: bool) -> Group<'_> {
 fn group_entry<'a>(group: Group<'a>, members: &[&'a Finding]) -> Option<Entry<'a>> {
     let first = *members.first()?;
     let entry = match group {
-        Group::Own(_) => single(first, Nodes::InMessage, Detail::Collapsed),
         _ if members.len() == 1 => single(first, Nodes::InMessage, Detail::Collapsed),
-        Group::Warning(_) => several_warnings(first, members.len()),
+        Group::Own(_) | Group::Warning(_) => several_warnings(first, members.len()),
         Group::Advice(reason, advice) => Entry {
             fix: advice.lines().collect(),
             ..titled(group_title(reason, members, usize::MAX), Some(first))
         },
+        Group::MissingGate => {
+            let lines = members.iter().flat_map(|finding| finding.advice.lines());
+            let commands: BTreeSet<&str> = lines.filter(|line| !line.starts_with('#')).collect();
+            let comments = first.advice.lines().filter(|line| line.starts_with('#'));
+            Entry {
+                fix: commands.into_iter().chain(comments).collect(),
+                ..titled(group_title(first.reason, members, usize::MAX), Some(first))
+            }
+        }
         Group::Fix(reason, fix) => {
             // Nothing protects a workload without a fix, so the reader must see each.
             let max = fix.map_or(usize::MAX, |_| MAX_NAMED);

@@ -360,7 +360,7 @@ fn default_policy_is_one_action_for_several_workloads() {
     let expected = "
 The Belay webhook would keep 3 workloads available, with the Helm value below.
 
-Workloads that Belay's default policy would protect
+Downtime that Belay's default policy would prevent
   # A new pod then starts before the old one stops, as in a rollout.
   helm upgrade belay charts/belay --namespace platform --reset-then-reuse-values \\
     --set evictionHold.defaultPolicy.enabled=true

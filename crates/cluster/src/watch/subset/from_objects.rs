@@ -27,7 +27,7 @@ impl From<&Pod> for PodSubset {
             node_name: non_empty(&pod.spec.node_name),
             priority: Some(pod.spec.priority),
             termination_grace_period_seconds: pod.spec.termination_grace_period_seconds,
-            readiness_gates: vec![super::ReadinessGate::default(); pod.spec.readiness_gates.len()],
+            readiness_gates: pod.spec.readiness_gates.clone(),
             ..PodSpec::default()
         };
         let status = PodStatus {

@@ -325,31 +325,63 @@ fn node_with_zalando_primary_is_last() {
     assert_eq!(forecast.nodes[2].name, "node-1");
 }
 
+/// Returns a single replica, and the budget that AKS's extension creates for it, after `edit` has changed them.
+fn with_eviction_autoscaler(edit: fn(pod: &mut Value, budget: &mut Value)) -> Vec<Value> {
+    let mut budget = budget("web", &json!({"app": "web"}));
+    budget["metadata"]["annotations"] = json!({"ownedBy": "EvictionAutoScaler"});
+    let mut objects = web(&json!({"replicas": 1}), None);
+    edit(&mut objects[0], &mut budget);
+    objects.push(budget);
+    objects
+}
+
 #[test]
 fn eviction_autoscaler_opens_its_budget_with_another_replica() {
-    let objects = |owner: &str, node_selector: &Value| {
-        let mut budget = budget("web", &json!({"app": "web"}));
-        budget["metadata"]["annotations"] = json!({"ownedBy": owner});
-        let mut objects = web(&json!({"replicas": 1}), None);
-        objects[0]["spec"]["nodeSelector"] = node_selector.clone();
-        objects.push(budget);
-        objects
-    };
-    let pinned = json!({"kubernetes.io/hostname": "node-1"});
+    const STALLED: &[FindingReason] = &[BudgetHeldByOperator, BudgetManagedByOperator];
     let cases = [
         Case {
             name: "replica fits",
-            objects: objects("EvictionAutoScaler", &json!({})),
+            objects: with_eviction_autoscaler(|_, _| {}),
             expected: &[BudgetManagedByOperator],
         },
         Case {
             name: "no other node",
-            objects: objects("EvictionAutoScaler", &pinned),
-            expected: &[BudgetHeldByOperator, BudgetManagedByOperator],
+            objects: with_eviction_autoscaler(|pod, _| {
+                pod["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "node-1"});
+            }),
+            expected: STALLED,
+        },
+        Case {
+            name: "replica returns to the cordoned node",
+            objects: with_eviction_autoscaler(|pod, _| {
+                pod["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "node-1"});
+                pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
+            }),
+            expected: &[
+                BudgetHeldByOperator,
+                BudgetManagedByOperator,
+                ToleratesCordon,
+            ],
+        },
+        Case {
+            name: "one replica is not enough",
+            objects: with_eviction_autoscaler(|_, budget| {
+                budget["spec"]["minAvailable"] = json!(5)
+            }),
+            expected: STALLED,
+        },
+        Case {
+            name: "limit grows with the replicas",
+            objects: with_eviction_autoscaler(|_, budget| {
+                budget["spec"]["minAvailable"] = json!("100%")
+            }),
+            expected: &[BudgetAllowsNone],
         },
         Case {
             name: "budget of a user",
-            objects: objects("platform-team", &json!({})),
+            objects: with_eviction_autoscaler(|_, budget| {
+                budget["metadata"]["annotations"] = json!({})
+            }),
             expected: &[BudgetAllowsNone],
         },
     ];

@@ -1,9 +1,11 @@
 //! AWS load balancers that target pods.
 
 use belay_forecast::{FindingReason, NodeSelection, Severity};
-use belay_objects::{AUTO_MODE_INJECT_READINESS_GATE, INJECT_READINESS_GATE};
 
 use super::*;
+
+const LABEL: &str = "elbv2.k8s.aws/pod-readiness-gate-inject";
+const AUTO_MODE_LABEL: &str = "eks.amazonaws.com/pod-readiness-gate-inject";
 
 fn service(spec_type: &str) -> Value {
     let spec = json!({"selector": {"app": "web"}, "type": spec_type});
@@ -28,7 +30,7 @@ fn alb(target_type: &str, service_name: &str) -> Vec<Value> {
 enum Gate {
     Nothing,
     Label(&'static str, &'static str),
-    OnPod,
+    OnPod(&'static str),
 }
 
 /// Returns a single replica that Belay hands over, behind the load balancer.
@@ -39,9 +41,8 @@ fn objects(load_balancer: &[Value], gate: Gate) -> Vec<Value> {
     match gate {
         Gate::Nothing => {}
         Gate::Label(key, value) => namespace["metadata"]["labels"] = json!({key: value}),
-        Gate::OnPod => {
-            objects[0]["spec"]["readinessGates"] =
-                json!([{"conditionType": "target-health.elbv2.k8s.aws/k8s"}]);
+        Gate::OnPod(condition) => {
+            objects[0]["spec"]["readinessGates"] = json!([{"conditionType": condition}]);
         }
     }
     objects.extend([
@@ -56,25 +57,30 @@ fn objects(load_balancer: &[Value], gate: Gate) -> Vec<Value> {
 
 #[test]
 fn ip_targets_need_a_readiness_gate() {
+    let mut auto_mode = nlb("ip");
+    auto_mode[0]["spec"]["loadBalancerClass"] = json!("eks.amazonaws.com/nlb");
+    // Each has the label that its controller reads, if it targets the pods.
     let load_balancers = [
-        ("NLB", nlb("ip"), true),
-        ("NLB with instance targets", nlb("instance"), false),
-        ("ALB", alb("ip", "front"), true),
-        ("ALB with instance targets", alb("instance", "front"), false),
-        ("ALB of another Service", alb("ip", "other"), false),
-    ];
-    let gates = [
-        (Gate::Nothing, false),
-        (Gate::Label(INJECT_READINESS_GATE, "enabled"), true),
-        (
-            Gate::Label(AUTO_MODE_INJECT_READINESS_GATE, "enabled"),
-            true,
-        ),
-        (Gate::Label(INJECT_READINESS_GATE, "true"), false),
-        (Gate::OnPod, true),
+        ("NLB", nlb("ip"), Some(LABEL)),
+        ("NLB of Auto Mode", auto_mode, Some(AUTO_MODE_LABEL)),
+        ("NLB with instance targets", nlb("instance"), None),
+        ("ALB", alb("ip", "front"), Some(LABEL)),
+        ("ALB with instance targets", alb("instance", "front"), None),
+        ("ALB of another Service", alb("ip", "other"), None),
     ];
 
-    for (name, load_balancer, targets_pods) in &load_balancers {
+    for (name, load_balancer, label) in &load_balancers {
+        let gates = [
+            (Gate::Nothing, false),
+            (Gate::Label(LABEL, "enabled"), *label == Some(LABEL)),
+            (
+                Gate::Label(AUTO_MODE_LABEL, "enabled"),
+                *label == Some(AUTO_MODE_LABEL),
+            ),
+            (Gate::Label(LABEL, "true"), false),
+            (Gate::OnPod("target-health.elbv2.k8s.aws/k8s"), true),
+            (Gate::OnPod("example.com/warm"), false),
+        ];
         for (gate, is_gated) in gates {
             for cluster in in_every_form(&objects(load_balancer, gate)) {
                 let drain = Drain {
@@ -85,7 +91,7 @@ fn ip_targets_need_a_readiness_gate() {
                 let mut reasons = forecast.findings.iter().map(|finding| finding.reason);
                 assert_eq!(
                     reasons.any(|reason| reason == FindingReason::NoReadinessGate),
-                    *targets_pods && !is_gated,
+                    label.is_some() && !is_gated,
                     "{name}, {gate:?}"
                 );
             }
@@ -111,5 +117,15 @@ fn missing_gate_is_downtime_unless_an_older_pod_remains() {
         let mut findings = forecast.findings.iter();
         let finding = findings.find(|finding| finding.reason == FindingReason::NoReadinessGate);
         assert_eq!(finding.map(|finding| finding.severity), Some(expected));
+    }
+}
+
+#[test]
+fn input_without_the_bindings_of_a_running_controller_causes_a_warning() {
+    let controller = pod("aws-load-balancer-controller-1");
+    for (load_balancer, is_reported) in [(nlb("ip"), true), (alb("ip", "front"), false)] {
+        let objects = [vec![controller.clone()], load_balancer].concat();
+        let facts = facts_of(cluster(&objects), None);
+        assert_eq!(warns(&facts, "no TargetGroupBindings"), is_reported);
     }
 }
