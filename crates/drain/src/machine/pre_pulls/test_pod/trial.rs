@@ -104,7 +104,7 @@ impl Trial {
         match &self.failure {
             Some(failure) => failure.clone(),
             None if self.passed.contains(&TestPart::Container) => {
-                "the test pod cannot connect to the Service kubernetes, or cannot resolve its name"
+                "the test pod cannot reach the Service kubernetes, receive its response, or resolve its name"
                     .to_owned()
             }
             None => "the test pod does not start".to_owned(),
