@@ -58,7 +58,7 @@ pub fn forecast(
     simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
     let mut forecast = match progress {
         Some(_) => simulation.run(&inventory)?,
-        None => simulation.run_with_estimates(&mut inventory)?,
+        None => simulation.run_with_estimates(&mut inventory, &facts)?,
     };
     forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);

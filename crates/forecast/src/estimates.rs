@@ -2,7 +2,9 @@
 //!
 //! A second simulation with earlier exits provides the estimates. Results and severities never depend on it.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
+use std::sync::mpsc::Receiver;
 
 use crate::report::{Estimate, FindingReason, Forecast, Harm, WorkloadId};
 
@@ -26,6 +28,14 @@ pub(crate) struct ExpectedOutage {
 }
 
 pub(crate) type ExpectedOutages = HashMap<(WorkloadId, FindingReason), ExpectedOutage>;
+
+/// The outages of a simulation that may still be running.
+pub(crate) type AwaitedOutages = LazyCell<ExpectedOutages, Box<dyn FnOnce() -> ExpectedOutages>>;
+
+/// Returns outages that are received on their first use. If the sender is gone, there are none.
+pub(crate) fn awaited(receiver: Receiver<ExpectedOutages>) -> AwaitedOutages {
+    LazyCell::new(Box::new(move || receiver.recv().unwrap_or_default()))
+}
 
 /// Returns the outages that end in a forecast with [`Exits::Expected`].
 pub(crate) fn outages(expected: &Forecast) -> ExpectedOutages {

@@ -3,7 +3,7 @@
 mod limits;
 mod overrides;
 
-use std::cell::OnceCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::{BTreeSet, HashMap};
 
 use belay_core::drainability::{Blocker, Drainability};
@@ -20,7 +20,7 @@ use jiff::Timestamp;
 
 use crate::applications::Applications;
 use crate::budgets::Budgets;
-use crate::estimates::{EXIT_SECONDS, Exits, ExpectedOutages};
+use crate::estimates::{AwaitedOutages, EXIT_SECONDS, Exits, ExpectedOutages};
 use crate::facts::{
     ActiveHold, ControlPlane, Facts, LoadBalancers, PodFacts, Storage, Webhook, Workload,
     WorkloadKind,
@@ -59,7 +59,7 @@ pub(crate) struct Inventory<'a> {
     /// Set if manifests were applied.
     pub(crate) setbacks: Option<Vec<Setback>>,
     /// Empty if the forecast needs no estimates.
-    pub(crate) expected_outages: ExpectedOutages,
+    pub(crate) expected_outages: AwaitedOutages,
     /// See [`Facts::kept_cordons`].
     pub(crate) kept_cordons: BTreeSet<String>,
     exits: Exits,
@@ -139,7 +139,7 @@ impl<'a> Inventory<'a> {
             load_balancers: facts.load_balancers,
             karpenter_minor: facts.karpenter_minor,
             setbacks: facts.setbacks,
-            expected_outages: ExpectedOutages::new(),
+            expected_outages: LazyCell::new(Box::new(ExpectedOutages::new)),
             exits: Exits::Latest,
             closed_at_start: facts.closed_at_start,
             kept_cordons: facts.kept_cordons.unwrap_or_default(),

@@ -1,6 +1,9 @@
 //! Builds the model, runs the drains or outage scenarios, and assembles the result.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
+use std::sync::mpsc;
+use std::thread;
 
 use belay_core::labels::ZONE;
 use belay_core::operators::Operator;
@@ -12,6 +15,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
+use crate::facts::Facts;
 use crate::facts::Storage;
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
@@ -53,17 +57,36 @@ impl Simulation<'_> {
         }
     }
 
-    /// Like [`Self::run`], but each duration also has an estimate.
+    /// Like [`Self::run`], but each duration also has an estimate. `facts` are those of the inventory.
+    ///
+    /// The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
     pub(crate) fn run_with_estimates(
         &self,
         inventory: &mut Inventory<'_>,
+        facts: &Facts,
     ) -> Result<Forecast, NotFound> {
-        // The messages of the findings state the estimates, so those must exist first.
-        let expected = inventory.with_expected_exits(|inventory| self.run(inventory))?;
-        inventory.expected_outages = estimates::outages(&expected);
+        let (sender, receiver) = mpsc::channel();
+        inventory.expected_outages = estimates::awaited(receiver);
+        let model = inventory.model;
+        let estimate = move || {
+            let mut inventory = Inventory::new(model, facts.clone());
+            let expected = inventory.with_expected_exits(|inventory| self.run(inventory))?;
+            // The receiver is dropped only after this thread has ended.
+            sender.send(estimates::outages(&expected)).ok();
+            Ok(expected)
+        };
 
-        let mut forecast = self.run(inventory)?;
-        estimates::add_durations(&mut forecast, &expected);
+        let (expected, forecast) = thread::scope(|scope| {
+            let estimator = scope.spawn(estimate);
+            let forecast = self.run(inventory);
+            let expected: Result<Forecast, NotFound> = estimator
+                .join()
+                .unwrap_or_else(|panic| resume_unwind(panic));
+            (expected, forecast)
+        });
+
+        let mut forecast = forecast?;
+        estimates::add_durations(&mut forecast, &expected?);
         Ok(forecast)
     }
 
