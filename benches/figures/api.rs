@@ -127,7 +127,7 @@ impl FakeApiServer {
             .env("BELAY_CONFIG", self.folder.path().join("config.yaml"))
             .env("BELAY_LISTEN", listen.to_string())
             .env("BELAY_ADMIN_LISTEN", admin.to_string())
-            .env("BELAY_LOG", "warn,belay::cluster::watch=error")
+            .env("BELAY_LOG", "warn,belay_cluster::watch=error")
             .stdout(Stdio::null());
         let mut process = Process::start(&mut command)?;
         process.wait_until("the webhook is ready", || is_ready(admin).then_some(()))?;

@@ -33,7 +33,7 @@ affinity: {}
 # Additional objects to install, such as a ResourceQuota or a FlowSchema. They are not evaluated as templates.
 extraObjects: []
 
-# Log level (`error`, `warn`, `info`, `debug` or `trace`), or a filter such as `info,belay::webhook=debug`.
+# Log level (`error`, `warn`, `info`, `debug` or `trace`), or a filter such as `info,belay_webhook=debug`.
 logLevel: info
 # Log format: `json` or `text`.
 logFormat: json

@@ -32,11 +32,11 @@ pub(super) struct CheckConfigArgs {
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
     /// Also check the owner fields that busy rules read against the CRD schemas in the cluster.
-    #[arg(long, env = "BELAY_READ_SCHEMAS")]
+    #[arg(long)]
     read_schemas: bool,
     /// If this file exists, treat the check as part of an upgrade: errors that would not stop Belay from starting are
     /// reported as warnings.
-    #[arg(long, env = "BELAY_INSTALLED", value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     installed: Option<PathBuf>,
     #[command(flatten)]
     connect: ConnectArgs,

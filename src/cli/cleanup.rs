@@ -31,7 +31,7 @@ pub(super) struct CleanupArgs {
     ///
     /// With --stop-controller, do nothing unless Helm or Argo CD installed Belay, because other tools run the chart's
     /// uninstall Job during installation.
-    #[arg(long, env = "BELAY_AS_HOOK")]
+    #[arg(long)]
     as_hook: bool,
     /// Name of the controller's Deployment.
     #[arg(long, env = "BELAY_CONTROLLER", default_value = "belay-controller")]

@@ -7,7 +7,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 #[derive(Debug, Args)]
 pub(super) struct LogArgs {
-    /// Log filter in RUST_LOG syntax, such as "info,belay::webhook=debug". Defaults to $RUST_LOG, or to info.
+    /// Log filter in RUST_LOG syntax, such as "info,belay_webhook=debug". Defaults to $RUST_LOG, or to info.
     #[arg(long, env = "BELAY_LOG", value_name = "FILTER", help_heading = "Log")]
     log: Option<String>,
     /// Log format. Logs are written to standard error.
@@ -80,17 +80,7 @@ fn filter(belay_log: Option<&str>, rust_log: Option<&str>) -> anyhow::Result<Env
         invalid_message()
     );
 
-    let mut translated: Vec<(usize, String)> = directives
-        .iter()
-        .flat_map(|directive| aliases(directive))
-        .collect();
-    // The last directive for a target wins, so put the most specific alias last.
-    translated.sort_by_key(|(alias_length, _)| *alias_length);
-
-    let mut all_directives = vec![QUIET.to_owned()];
-    all_directives.extend(translated.into_iter().map(|(_, directive)| directive));
-    all_directives.extend(directives);
-    EnvFilter::try_new(all_directives.join(",")).with_context(invalid_message)
+    EnvFilter::try_new(format!("{QUIET},{}", directives.join(","))).with_context(invalid_message)
 }
 
 /// Replaces the level `warning` in a directive with `warn`.
@@ -101,49 +91,6 @@ fn warning_to_warn(directive: &str) -> String {
         }
         _ => directive.to_owned(),
     }
-}
-
-/// Targets that users write in filters, and the modules that log for them. A target can have several rows.
-const ALIASES: [(&str, &str); 19] = [
-    ("belay", "webhook_server"),
-    ("belay::webhook", "webhook_server"),
-    ("belay::webhook::server", "webhook_server"),
-    ("belay::webhook", "belay_webhook"),
-    ("belay::webhook::admin", "belay::server::admin"),
-    ("belay::cluster", "belay_cluster"),
-    ("belay::controllers", "belay_controllers"),
-    (
-        "belay::controllers::mistakes",
-        "belay_controllers::config_check",
-    ),
-    ("belay::webhook::unseen", "belay_webhook::stale_cache"),
-    ("belay::settings", "belay_cluster::settings"),
-    ("belay::tasks", "belay_cluster::tasks"),
-    ("belay::cli", "belay::server"),
-    ("belay::cli", "belay_cleanup"),
-    ("belay::cleanup", "belay_cleanup"),
-    ("belay::cli", "belay_cluster::populate"),
-    ("belay::cli::webhook", "belay::server::webhook"),
-    ("belay::cli::controller", "belay::server::controller"),
-    ("belay::cli::cleanup", "belay_cleanup"),
-    ("belay::cli::fill", "belay_cluster::populate"),
-];
-
-/// Translates a directive using [`ALIASES`]. Returns each result with the alias's length; longer is more specific.
-fn aliases(directive: &str) -> impl Iterator<Item = (usize, String)> {
-    let target_length = directive.find(['[', '=']).unwrap_or(directive.len());
-    let (target, selector) = directive.split_at(target_length);
-    let selector = if selector.is_empty() {
-        "=trace"
-    } else {
-        selector
-    };
-
-    ALIASES.iter().filter_map(move |(alias, module)| {
-        let submodule = target.strip_prefix(alias)?;
-        let is_match = submodule.is_empty() || submodule.starts_with("::");
-        is_match.then(|| (alias.len(), format!("{module}{submodule}{selector}")))
-    })
 }
 
 /// The first word of the name of each crate that logs. The chart validates `logLevel` against the same list.

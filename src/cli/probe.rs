@@ -57,7 +57,7 @@ Exit codes:
 #[derive(Debug, Args)]
 pub(super) struct ProbeArgs {
     /// Namespace that Belay is installed in. Detected automatically, unless the cluster has several installations.
-    #[arg(short, long, visible_alias = "belay-namespace", env = "POD_NAMESPACE")]
+    #[arg(short, long, env = "POD_NAMESPACE")]
     namespace: Option<String>,
     /// Name of Belay's ValidatingWebhookConfiguration. Requires --namespace. Detected automatically by default.
     #[arg(

@@ -73,10 +73,6 @@ pub(super) struct ControllerArgs {
     /// entries.
     #[arg(long, env = "BELAY_STANDBY_PODS", value_name = "SELECTOR")]
     standby_pods: Option<String>,
-    /// Label selector for the webhook pods. If set, the controller detaches no pod while one of them lacks the label
-    /// belay.dev/supports-detach.
-    #[arg(long, env = "BELAY_WEBHOOK_PODS", value_name = "SELECTOR")]
-    webhook_pods: Option<String>,
     /// ClusterRole to set as the owner of the ConsolidationPlan, so that the plan is deleted with it.
     #[arg(long, env = "BELAY_PLAN_OWNER", value_name = "NAME")]
     plan_owner: Option<String>,
@@ -122,7 +118,6 @@ pub(super) fn controller(args: ControllerArgs) -> anyhow::Result<()> {
     let options = args.server.start_logging()?;
     let controller_options = ControllerOptions {
         standby_pods: args.standby_pods,
-        webhook_pods: args.webhook_pods,
         plan_owner: args.plan_owner,
     };
     block_on(server::controller::run(options, controller_options))

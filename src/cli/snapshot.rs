@@ -41,8 +41,8 @@ pub(super) struct SnapshotArgs {
     /// are well-known keys, kinds and volume drivers. Other label values are kept if they are true or false, or numbers
     /// that a selector compares. CEL device selectors are kept, along with the drivers, attributes (including serial
     /// numbers and addresses), capacities and counters of devices.
-    #[arg(long, visible_alias = "anonymize")]
-    anonymise: bool,
+    #[arg(long)]
+    anonymize: bool,
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
@@ -61,7 +61,7 @@ pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
     print_warnings(&cluster.info);
     print_omitted_kinds(&cluster);
 
-    if args.anonymise {
+    if args.anonymize {
         cluster.store_namespace_warnings();
         cluster = cluster.anonymised()?;
     }

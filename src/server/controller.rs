@@ -24,8 +24,6 @@ use belay_controllers::Shared;
 pub(crate) struct ControllerOptions {
     /// The label selector of the webhook pods to distribute among the standby entries.
     pub(crate) standby_pods: Option<String>,
-    /// The label selector of the webhook pods that must support detached pods.
-    pub(crate) webhook_pods: Option<String>,
     /// The ClusterRole that owns the ConsolidationPlan.
     pub(crate) plan_owner: Option<String>,
 }

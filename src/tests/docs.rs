@@ -3,7 +3,6 @@
 mod busy;
 mod certs;
 mod cli;
-mod costs;
 mod readme;
 mod reference;
 

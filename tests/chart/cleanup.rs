@@ -78,6 +78,8 @@ fn assert_jobs(values: &Value, jobs: &[Job]) {
     assert_eq!(hooks, names.collect::<Vec<_>>(), "{values}");
     for (_, name, args) in jobs {
         let job = objects.get("Job", &format!("belay-{name}"));
+        let mut args = args.to_vec();
+        args.insert(1, "--as-hook");
         assert_eq!(
             job["spec"]["template"]["spec"]["containers"][0]["args"],
             json!(args),
@@ -166,7 +168,6 @@ fn each_job_runs_once_with_a_dedicated_service_account() {
                 { "name": "POD_NAMESPACE", "valueFrom": { "fieldRef": { "fieldPath": "metadata.namespace" } } },
                 { "name": "BELAY_CONTROLLER", "value": "belay-controller" },
                 { "name": "BELAY_MUTATING_CONFIGURATION", "value": "belay" },
-                { "name": "BELAY_AS_HOOK", "value": "true" },
                 { "name": "BELAY_LOG", "value": "info" },
                 { "name": "BELAY_LOG_FORMAT", "value": "json" },
             ]);

@@ -45,7 +45,7 @@ fn invalid_image_or_log_level_is_rejected() {
             Some("lowercase"),
         ),
         (level("warning"), false, None),
-        (level("INFO,belay::webhook=debug,kube_client"), false, None),
+        (level("INFO,belay_webhook=debug,kube_client"), false, None),
         (
             level("verbose"),
             false,

@@ -31,10 +31,7 @@ const WITH_STATUS: &[&str] = &[
 
 /// Like [`world::test`], for a test that installs the chart. Such tests take turns, because the chart refuses a second
 /// Helm release in their shared cluster.
-pub(crate) fn test_with_release(
-    name: &str,
-    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
-) {
+fn test_with_release(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     world::test(name, body);

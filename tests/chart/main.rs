@@ -31,5 +31,4 @@ mod render;
 mod resources;
 mod schemas;
 mod security;
-mod upgrade;
 mod warnings;

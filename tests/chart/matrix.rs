@@ -274,7 +274,7 @@ fn everything_but_monitoring() -> Value {
         "commonLabels": { "example.com/team": "platform" },
         "image": image(),
         "imagePullSecrets": [{ "name": "pull" }],
-        "logLevel": "info,belay::webhook=debug",
+        "logLevel": "info,belay_webhook=debug",
         "logFormat": "text",
         "bindAddress": "0.0.0.0",
         "adminPort": 9090,

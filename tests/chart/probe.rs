@@ -50,7 +50,7 @@ fn test_pod_runs_probe_with_the_controller_settings() {
     let expected = json!([
         { "name": "POD_NAMESPACE", "valueFrom": { "fieldRef": { "fieldPath": "metadata.namespace" } } },
         { "name": "BELAY_VALIDATING_CONFIGURATION", "value": "rope" },
-        { "name": "BELAY_LOG", "value": "info,belay::webhook=debug" },
+        { "name": "BELAY_LOG", "value": "info,belay_webhook=debug" },
         { "name": "BELAY_LOG_FORMAT", "value": "text" },
         { "name": "TZ", "value": "UTC" },
     ]);

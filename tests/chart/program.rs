@@ -18,7 +18,7 @@ fn read(objects: &Objects) -> Config {
 }
 
 /// Parses the configuration file in a ConfigMap.
-pub(crate) fn parse_config_map(map: &Value) -> Config {
+fn parse_config_map(map: &Value) -> Config {
     let text = map["data"]["config.yaml"]
         .as_str()
         .expect("the file is text");

@@ -119,7 +119,7 @@ fn values(entries: WebhookEntries) -> Value {
     });
     json!({
         // Debug logs let an evicted pod's history show the reason for each eviction response.
-        "logLevel": "info,belay::webhook=debug",
+        "logLevel": "info,belay_webhook=debug",
         "controller": { "leaderElection": election },
         "admission": { "eviction": eviction },
         "evictionHold": { "scale": { "abandonAfter": format!("{}s", setback::ABANDON_AFTER.as_secs()) } },

@@ -26,5 +26,3 @@ mod scene;
 mod script;
 mod stops;
 mod terminal;
-
-pub(crate) use self::scene::renew_leases;

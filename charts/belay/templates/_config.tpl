@@ -8,10 +8,7 @@ evictionHold:
   excludedNamespaces: {{ toJson $hold.excludedNamespaces }}
   ignoreEvictors: {{ toJson $hold.ignoreEvictors }}
   ignoreRestarters: {{ $hold.ignoreRestarters }}
-  {{- /* Omitted by default, so that version 0.3.0 can read the file during an upgrade. */}}
-  {{- if not $hold.pinnedPodsLast }}
-  pinnedPodsLast: false
-  {{- end }}
+  pinnedPodsLast: {{ $hold.pinnedPodsLast }}
   doom:
     signalStability: {{ $hold.doom.signalStability }}
     softSignals: {{ $hold.doom.softSignals }}
@@ -38,16 +35,9 @@ evictionHold:
     surgeReplicas: {{ int $hold.defaultPolicy.surgeReplicas }}
     readinessDeadlineSeconds: {{ int $hold.defaultPolicy.readinessDeadlineSeconds }}
     onFailure: {{ $hold.defaultPolicy.onFailure }}
-    {{- /* Omitted by default, so that version 0.2.0 can read the file during an upgrade. */}}
-    {{- if ne (int $hold.defaultPolicy.maxDetachedPods) 10 }}
     maxDetachedPods: {{ int $hold.defaultPolicy.maxDetachedPods }}
-    {{- end }}
-    {{- if ne $hold.defaultPolicy.onBlocked "Release" }}
     onBlocked: {{ $hold.defaultPolicy.onBlocked }}
-    {{- end }}
-    {{- if ne (int $hold.defaultPolicy.preStopSeconds) 5 }}
     preStopSeconds: {{ int $hold.defaultPolicy.preStopSeconds }}
-    {{- end }}
     {{- with $hold.defaultPolicy.exclude }}
     exclude: {{ toJson . }}
     {{- end }}
@@ -73,10 +63,13 @@ deletionCost:
   writesPerSecond: {{ int .writesPerSecond }}
 {{- end }}
 {{- end }}
-{{- with include "belay.config.consolidation" . }}
 consolidation:
-  {{- . | nindent 2 }}
-{{- end }}
+  {{- $consolidation := .Values.consolidation }}
+  {{- /* Only a controller that plans reads these keys. */}}
+  {{- if ne (include "belay.plans" .) "true" }}
+  {{- $consolidation = omit $consolidation "mode" "executeNodePools" "steerPods" "maxConcurrent" "instanceTypes" "interval" }}
+  {{- end }}
+  {{- toYaml $consolidation | nindent 2 }}
 probe:
   enabled: {{ .Values.probe.enabled }}
   interval: {{ .Values.probe.interval }}
@@ -100,24 +93,4 @@ leaderElection:
   renewDeadline: {{ $election.renewDeadline }}
   retryPeriod: {{ $election.retryPeriod }}
 writesPerSecond: {{ int .Values.writesPerSecond }}
-{{- end -}}
-
-{{/* Renders only non-default keys, so that an older binary can read the file after `kubectl rollout undo`. */}}
-{{- define "belay.config.consolidation" -}}
-{{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "search" "Full" "minSavings" 0 "deadline" "1m" "zoneBudgets" list "groupLabel" "" "preferences" "Auto" "spotToSpot" "Auto" -}}
-{{- /* If the mode is Off, these keys are treated as defaults regardless of their values. */ -}}
-{{- $ofController := dict "mode" "Off" "executeNodePools" list "steerPods" true "maxConcurrent" 1 "instanceTypes" "" "interval" "1m" -}}
-{{- $values := .Values.consolidation -}}
-{{- range $key, $value := $ofController -}}
-{{- $_ := set $default $key (ternary $value (get $values $key) (eq (include "belay.plans" $) "true")) -}}
-{{- end -}}
-{{- $changed := dict -}}
-{{- range $key, $value := $values -}}
-{{- if ne (toJson $value) (toJson (get $default $key)) -}}
-{{- $_ := set $changed $key $value -}}
-{{- end -}}
-{{- end -}}
-{{- if $changed -}}
-{{- toYaml $changed -}}
-{{- end -}}
 {{- end -}}

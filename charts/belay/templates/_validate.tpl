@@ -26,7 +26,7 @@ value and the fix. config.yaml calls this template in every render.
 {{- fail (printf "%s.podDisruptionBudget.maxUnavailable is %v, so Belay's pods would block node drains indefinitely. Set it to at least 1" $component $values.podDisruptionBudget.maxUnavailable) -}}
 {{- end -}}
 {{- range $values.extraEnv -}}
-{{- if has .name (list "BELAY_CONFIG" "BELAY_CERTS" "BELAY_LISTEN" "BELAY_ADMIN_LISTEN" "BELAY_LOG" "BELAY_LOG_FORMAT" "BELAY_CONTROLLER" "BELAY_AS_HOOK" "BELAY_MUTATING_CONFIGURATION" "BELAY_VALIDATING_CONFIGURATION" "POD_NAME" "POD_UID" "POD_NAMESPACE") -}}
+{{- if has .name (list "BELAY_CONFIG" "BELAY_CERTS" "BELAY_LISTEN" "BELAY_ADMIN_LISTEN" "BELAY_LOG" "BELAY_LOG_FORMAT" "BELAY_CONTROLLER" "BELAY_MUTATING_CONFIGURATION" "BELAY_VALIDATING_CONFIGURATION" "POD_NAME" "POD_UID" "POD_NAMESPACE") -}}
 {{- fail (printf "%s.extraEnv sets %s, which is reserved by the chart. Remove it, and use values such as bindAddress, webhook.port, adminPort, logLevel or logFormat" $component .name) -}}
 {{- end -}}
 {{- end -}}
@@ -198,7 +198,7 @@ value and the fix. config.yaml calls this template in every render.
 {{- $level := `((?i:off|error|warn|warning|info|debug|trace)|[0-5])?` -}}
 {{- $module := `(belay|webhook|kube|hyper|h2|rustls|tokio|tower|axum)(_[a-z_]+)?|[^=]*::[^=]*` -}}
 {{- if not (regexMatch (printf `^(([^=]+=)?%s|%s|.*[][].*)$` $level $module) (trim .)) -}}
-{{- fail (printf "logLevel contains %q, which is not a log level. Use error, warn, info, debug or trace, or a filter such as info,belay::webhook=debug" .) -}}
+{{- fail (printf "logLevel contains %q, which is not a log level. Use error, warn, info, debug or trace, or a filter such as info,belay_webhook=debug" .) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -161,10 +161,6 @@ livenessProbe:
 {{- $values := index $root.Values .component -}}
 {{- $isWebhook := eq .component "webhook" -}}
 {{- $labels := merge (include "belay.labels" . | fromYaml) $values.podLabels -}}
-{{- if $isWebhook -}}
-{{- /* The controller detaches no pod while a webhook replica lacks this label. */ -}}
-{{- $_ := set $labels "belay.dev/supports-detach" "true" -}}
-{{- end -}}
 {{- $constraints := list -}}
 {{- range $values.topologySpreadConstraints -}}
 {{- $constraints = append $constraints (merge (dict) . (dict "labelSelector" (dict "matchLabels" (include "belay.selectorLabels" $ | fromYaml)))) -}}
@@ -262,10 +258,6 @@ spec:
             {{- $terms := list }}
             {{- range $key, $value := include "belay.selectorLabels" (dict "root" $root "component" "webhook") | fromYaml }}
             {{- $terms = append $terms (printf "%s=%v" $key $value) }}
-            {{- end }}
-            {{- if include "belay.detaches" $root }}
-            - name: BELAY_WEBHOOK_PODS
-              value: {{ join "," $terms | quote }}
             {{- end }}
             {{- if include "belay.standbys" $root | fromJsonArray }}
             - name: BELAY_STANDBY_PODS

@@ -2,7 +2,7 @@
 {{- /*
 Helm cannot compile CEL, so a Job validates the custom busy rules before anything is changed. It needs no RBAC role.
 The Job detects a first install by the absence of the release's ConfigMap, because Argo CD reports every sync as an
-install and Helm reports a retried install as an upgrade. Its options are environment variables, which older images ignore.
+install and Helm reports a retried install as an upgrade.
 The Job is skipped if cleanup is disabled, because such users do not run hooks. It is also skipped if the controller uses
 an existing ServiceAccount, which may hold the image pull Secret.
 */}}
@@ -97,15 +97,11 @@ template:
     containers:
       - name: check
         {{- include "belay.containerImage" . | nindent 8 }}
-        args: [check-config, /etc/belay-check/rules.yaml]
+        args: [check-config, /etc/belay-check/rules.yaml, --read-schemas, --installed=/etc/belay/config.yaml]
+        {{- with $values.extraEnv }}
         env:
-          - name: BELAY_READ_SCHEMAS
-            value: "true"
-          - name: BELAY_INSTALLED
-            value: /etc/belay/config.yaml
-          {{- with $values.extraEnv }}
           {{- toYaml . | nindent 10 }}
-          {{- end }}
+        {{- end }}
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
           - {name: rules, mountPath: /etc/belay-check, readOnly: true}

@@ -175,7 +175,7 @@ pub struct OmittedCounts {
     pub nodes: usize,
     /// Number of entries omitted from `instanceTypes`, summed over the replacement nodes of the listed commands.
     pub instance_types: usize,
-    // The remaining fields are optional, so that the API server accepts the status that an older leader writes.
+    // The remaining fields are optional, because stored plans can lack them.
     /// Number of steps omitted from the end of `status.target.steps`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub steps: usize,

@@ -35,7 +35,7 @@ pub struct Execution {
     /// Names of the NodePools of the nodes that the command removes.
     #[serde(default)]
     pub node_pools: Vec<String>,
-    /// The first entry of `replacements`. Unset if the command needs no new node.
+    /// The only replacement of a command that was stored without `replacements`. Belay reads it, but does not set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
     /// The nodes that Belay launches to replace the removed nodes.
@@ -171,10 +171,6 @@ impl From<&decided::Execution> for Execution {
                 uid: source.uid,
             })
             .collect();
-        let first_replacement = replacements.first().map(|new| Replacement {
-            node_pool: new.node_pool.clone(),
-            node_claim: new.node_claim.clone(),
-        });
         let moves = moves
             .into_iter()
             .map(|decided::PodMove { pod, workload, to }| PodMove { pod, workload, to })
@@ -187,7 +183,7 @@ impl From<&decided::Execution> for Execution {
             message: execution.message(),
             node_claims,
             node_pools,
-            replacement: first_replacement,
+            replacement: None,
             replacements: replacements.into_iter().map(Into::into).collect(),
             moves,
             evicting_since: evicting_since.map(Time),
@@ -226,7 +222,7 @@ impl From<Execution> for decided::Execution {
 
         let mut replacements: Vec<decided::Replacement> =
             execution.replacements.into_iter().map(Into::into).collect();
-        // Earlier versions write only `replacement`.
+        // The records of commit `2513dd4` have only `replacement`.
         if replacements.is_empty()
             && let Some(only) = execution.replacement
         {

@@ -22,10 +22,6 @@ const WAITING: &str = "Waiting";
 const WRITE_REJECTED: &str = "WriteRejected";
 const NODE_REMOVAL_CANCELED: &str = "NodeRemovalCanceled";
 
-/// Version 0.1.0 stores these phrases in `status.message` instead of the conditions.
-const LEGACY_WRITE_REJECTED: &str = ", tried again and again: ";
-const LEGACY_NODE_REMOVAL_CANCELED: &str = "its node has stayed";
-
 /// Returns the conditions to store in an EvictionHold's status. A condition that would be `False` is omitted.
 pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
     let reason = status.reason.as_str();
@@ -68,14 +64,11 @@ fn true_condition(kind: &str, since: Timestamp, reason: &str, message: &str) -> 
 }
 
 /// Returns since when the API server has rejected the write that an active hold is waiting for.
-pub(crate) fn write_rejected_at(
-    status: &EvictionHoldStatus,
-    requested_at: Timestamp,
-) -> Option<Timestamp> {
+pub(crate) fn write_rejected_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
     if status.phase != Some(HoldPhase::Active) {
         return None;
     }
-    since(status, WRITE_REJECTED, LEGACY_WRITE_REJECTED, requested_at)
+    since(status, WRITE_REJECTED)
 }
 
 /// Returns why an active hold continues.
@@ -91,34 +84,13 @@ pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<HoldWait> {
 }
 
 /// Returns when the removal of the hold's node was canceled.
-pub(crate) fn node_removal_canceled_at(
-    status: &EvictionHoldStatus,
-    requested_at: Timestamp,
-) -> Option<Timestamp> {
-    since(
-        status,
-        NODE_REMOVAL_CANCELED,
-        LEGACY_NODE_REMOVAL_CANCELED,
-        requested_at,
-    )
+pub(crate) fn node_removal_canceled_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
+    since(status, NODE_REMOVAL_CANCELED)
 }
 
-/// Returns the transition time of a true condition. A legacy phrase has no time, so `requested_at` is used for it.
-fn since(
-    status: &EvictionHoldStatus,
-    kind: &str,
-    legacy_phrase: &str,
-    requested_at: Timestamp,
-) -> Option<Timestamp> {
-    if let Some(condition) = find_true(status, kind) {
-        return Some(condition.last_transition_time.0);
-    }
-
-    let has_phrase = status
-        .message
-        .as_ref()
-        .is_some_and(|message| message.contains(legacy_phrase));
-    has_phrase.then_some(requested_at)
+/// Returns the transition time of a true condition.
+fn since(status: &EvictionHoldStatus, kind: &str) -> Option<Timestamp> {
+    find_true(status, kind).map(|condition| condition.last_transition_time.0)
 }
 
 fn find_true<'a>(status: &'a EvictionHoldStatus, kind: &str) -> Option<&'a Condition> {

@@ -16,6 +16,8 @@ pub mod rollout;
 pub mod selectors;
 mod shutdown;
 mod startup;
+#[cfg(test)]
+mod stored;
 mod template;
 pub mod termination;
 #[cfg(test)]
@@ -530,7 +532,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
             .unwrap_or(&spec.requested_at)
             .0,
         spec: hold_spec(spec, &status),
-        status: hold_status(status, spec.requested_at.0),
+        status: hold_status(status),
     }
 }
 
@@ -570,9 +572,9 @@ fn hold_spec(spec: &api::EvictionHoldSpec, status: &api::EvictionHoldStatus) -> 
     }
 }
 
-fn hold_status(status: api::EvictionHoldStatus, requested_at: Timestamp) -> HoldStatus {
-    let write_rejected_at = hold_conditions::write_rejected_at(&status, requested_at);
-    let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status, requested_at);
+fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
+    let write_rejected_at = hold_conditions::write_rejected_at(&status);
+    let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status);
     let wait = hold_conditions::wait(&status);
 
     HoldStatus {

@@ -41,7 +41,7 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
-use belay_cluster::apply::{ApplyError, Superseded, describe_pod, with_timeout};
+use belay_cluster::apply::{ApplyError, Superseded, with_timeout};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::clock::Clock;
 use belay_cluster::project::cost::CostExclusions;
@@ -59,18 +59,8 @@ pub struct Controller {
     refusals: Refusals,
     /// Autoscaler surge records that were copied to workloads.
     copies: SurgeCopies,
-    /// The webhook's pods, if the controller must check their version before it detaches a pod.
-    webhook_pods: Option<WebhookPods>,
     /// The cache has not observed evictions before this time.
     started_at: Timestamp,
-}
-
-/// The pods of Belay's webhook.
-#[derive(Clone, Debug)]
-pub struct WebhookPods {
-    pub namespace: String,
-    /// Their label selector.
-    pub selector: String,
 }
 
 /// The results of the reads that a decision requested.
@@ -139,18 +129,13 @@ impl Decision {
 }
 
 impl Controller {
-    pub fn new(
-        shared: Shared,
-        cost_exclusions: CostExclusions,
-        webhook_pods: Option<WebhookPods>,
-    ) -> Self {
+    pub fn new(shared: Shared, cost_exclusions: CostExclusions) -> Self {
         Self {
             shared,
             pending_writes: PendingWrites::default(),
             cost_exclusions,
             refusals: Refusals::default(),
             copies: SurgeCopies::default(),
-            webhook_pods,
             started_at: Clock::wall(),
         }
     }
@@ -419,7 +404,7 @@ impl Controller {
                 continue;
             }
 
-            match self.perform_sequence(key, sequence).await {
+            match self.apply(key, sequence).await {
                 Ok(()) => self.record_success(key, sequence, now),
                 Err(error) => retries.push(self.handle_failure(key, sequence, &error, now)),
             }
@@ -450,42 +435,6 @@ impl Controller {
             "skipping an object outside the scope; add its namespace to scope.previousNamespaces"
         );
         &sequence[..end]
-    }
-
-    /// Executes one sequence. The sequence fails before detaching a pod if a webhook replica does not support Detach,
-    /// because that replica would allow the pod's eviction.
-    async fn perform_sequence(
-        &self,
-        key: &WorkloadKey,
-        sequence: &[Action],
-    ) -> Result<(), ApplyError> {
-        if let [
-            earlier @ ..,
-            Action::MarkPod {
-                pod,
-                detach: Some(_),
-            },
-        ] = sequence
-            && let Some(name) = self.outdated_webhook_pod().await?
-        {
-            self.apply(key, earlier).await?;
-            return Err(ApplyError::Refused {
-                object: describe_pod(pod),
-                message: format!(
-                    "webhook pod {name} does not support Detach; wait for Belay's upgrade to complete"
-                ),
-            });
-        }
-
-        self.apply(key, sequence).await
-    }
-
-    /// Returns the name of a webhook pod that does not support Detach, if there is one.
-    async fn outdated_webhook_pod(&self) -> Result<Option<String>, ApplyError> {
-        let Some(pods) = &self.webhook_pods else {
-            return Ok(None);
-        };
-        live::handover::outdated_webhook(&self.shared.client, &pods.namespace, &pods.selector).await
     }
 
     /// Performs actions until one fails, and records the writes that the cache must reflect before the next decision.
@@ -568,8 +517,7 @@ impl Controller {
         retry_soon(now).unwrap_or(usual_retry)
     }
 
-    /// Publishes an Event about the write in `sequence` that the API server rejected, or that an outdated webhook
-    /// replica prevents.
+    /// Publishes an Event about the write in `sequence` that the API server rejected.
     fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], message: &str) {
         let default = &self.shared.settings.load().default_policy;
         let regarding = self

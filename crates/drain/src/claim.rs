@@ -3,21 +3,16 @@
 //! A run renews its claim continuously. Another run treats a claim that does not change as abandoned, so the two need no
 //! common clock.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, RandomState};
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use belay_forecast::NodeSelection;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::node::{CLAIM_ANNOTATION, Node};
-use crate::progress::RESUMABLE_FOR;
 
 /// Two renewals fit into [`ABANDONED_AFTER`], and a failed one is retried within a second.
 pub(crate) const RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
@@ -31,8 +26,7 @@ pub(crate) type Claims = BTreeMap<String, Claim>;
 pub(crate) struct Claim {
     /// A random identifier of the run.
     pub(crate) run: String,
-    /// The digest of the command. It must differ from [`old_digest`]: version 0.4.0 skips the nodes before a claim that
-    /// it recognizes, but the nodes no longer start in alphabetical order.
+    /// The digest of the command.
     pub(crate) command: String,
     renewed_at: Timestamp,
     /// The node is finished or queued.
@@ -40,41 +34,9 @@ pub(crate) struct Claim {
     idle: bool,
 }
 
-/// Returns the digest that version 0.4.0 computes.
-fn old_digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
-    let input = (format!("{nodes:?}"), exec);
-    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(input);
-    format!("{hash:016x}")
-}
-
 /// Returns a random identifier.
 pub(crate) fn new_id() -> String {
     format!("{:016x}", RandomState::new().hash_one(std::process::id()))
-}
-
-/// Returns the nodes that a crashed run of version 0.4.0 has finished. It recorded only the node that it had reached.
-pub(crate) fn finished_by_old_version(
-    claims: &Claims,
-    selection: &NodeSelection,
-    exec: &str,
-    selected: &[String],
-    now: Timestamp,
-) -> Vec<String> {
-    let mut nodes = selected.to_vec();
-    if !matches!(selection, NodeSelection::Named(_)) {
-        nodes.sort_unstable();
-    }
-
-    let command = old_digest(selection, Some(exec));
-    let is_current = |claim: &Claim| {
-        claim.command == command && now.duration_since(claim.renewed_at) < RESUMABLE_FOR
-    };
-    let reached = nodes
-        .iter()
-        .rposition(|node| claims.get(node).is_some_and(is_current));
-
-    nodes.truncate(reached.unwrap_or(0));
-    nodes
 }
 
 impl Claim {

@@ -136,14 +136,10 @@ impl Proposal {
         let claims = claim::read_all(&nodes);
 
         // Only a run with `--exec` records its progress.
-        let resumable_exec = if options.start_over {
-            None
+        let earlier = if options.exec.is_some() && !options.start_over {
+            progress::find(&nodes, &options.digest(), now)
         } else {
-            options.exec.as_deref()
-        };
-        let earlier = match resumable_exec {
-            Some(_) => progress::find(&nodes, &options.digest(), now),
-            None => None,
+            None
         };
 
         options.query.kept_cordons = kept_cordons(&options, all_nodes);
@@ -158,22 +154,12 @@ impl Proposal {
             plan = plan_selection(&options, &nodes, earlier.as_ref(), forecast).await?;
         }
 
-        let finished = match (&earlier, resumable_exec) {
-            (Some(earlier), _) => plan
-                .nodes
-                .iter()
-                .filter(|node| earlier.finished.contains(*node))
-                .cloned()
-                .collect(),
-            (None, Some(exec)) => claim::finished_by_old_version(
-                &claims,
-                &options.query.nodes,
-                exec,
-                &plan.nodes,
-                now,
-            ),
-            (None, None) => Vec::new(),
-        };
+        let mut finished = plan.nodes.clone();
+        finished.retain(|node| {
+            earlier
+                .as_ref()
+                .is_some_and(|run| run.finished.contains(node))
+        });
 
         let evictor = plan.forecast.evictor.as_ref();
         let mut proposal = Self {

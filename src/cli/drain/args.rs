@@ -64,7 +64,7 @@ pub(in crate::cli) struct DrainArgs {
     /// Discard the saved progress of an unfinished run, so that its finished nodes are drained again.
     ///
     /// Applies to the run with the same nodes and --exec.
-    #[arg(long, alias = "restart")]
+    #[arg(long)]
     pub(super) start_over: bool,
     /// Separate time limit for the wait before a node, its drain, its command and its return. 0 waits indefinitely.
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = timeout)]

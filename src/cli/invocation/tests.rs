@@ -175,14 +175,3 @@ fn errors_after_leading_flags_name_the_cause() {
         assert!(error.contains(expected), "{line}: {error}");
     }
 }
-
-#[test]
-fn restart_is_a_hidden_alias_of_start_over() {
-    let old = parse("belay drain node-1 --restart").unwrap();
-    let (_, drain) = old.subcommand().unwrap();
-    assert!(drain.get_flag("start_over"));
-
-    let long = help(InvokedAs::Program, 100, &["drain", "--help"]);
-    assert!(long.contains("--start-over"), "{long}");
-    assert!(!long.contains("--restart"), "{long}");
-}

@@ -8,8 +8,8 @@ fn belay_log_takes_precedence_over_rust_log() {
         (Some("debug"), Some("warn"), ("BELAY_LOG", "debug")),
         (
             Some(""),
-            Some("warn,belay::cluster=trace"),
-            ("RUST_LOG", "warn,belay::cluster=trace"),
+            Some("warn,belay_cluster=trace"),
+            ("RUST_LOG", "warn,belay_cluster=trace"),
         ),
         (
             Some("info,belay[{object}]=debug"),
@@ -55,57 +55,6 @@ fn unknown_level_does_not_disable_logging() {
         assert!(
             filter(None, Some(word)).is_ok(),
             "{word} may be another program's module"
-        );
-    }
-}
-
-#[test]
-fn webhook_level_applies_to_webhook_server() {
-    for (text, expected) in [
-        ("off,belay::webhook=debug", true),
-        ("belay::webhook=debug,belay=warn", true),
-        ("belay::cluster=debug", false),
-    ] {
-        assert_eq!(
-            filter(Some(text), None)
-                .unwrap()
-                .to_string()
-                .contains("webhook_server=debug"),
-            expected,
-            "{text}"
-        );
-    }
-}
-
-#[test]
-fn filters_for_modules_that_moved_to_other_crates_still_apply() {
-    for (text, directive) in [
-        ("belay::webhook=debug", "belay_webhook=debug"),
-        (
-            "belay::webhook::recorder=warn",
-            "belay_webhook::recorder=warn",
-        ),
-        (
-            "belay::webhook::server::accept",
-            "webhook_server::accept=trace",
-        ),
-        ("belay::cluster::watch=error", "belay_cluster::watch=error"),
-        (
-            "belay::controllers[{object}]=debug",
-            "belay_controllers[{object}]=debug",
-        ),
-        (
-            "belay::controllers::mistakes=warn",
-            "belay_controllers::config_check=warn",
-        ),
-        ("belay::settings=off", "belay_cluster::settings=off"),
-        ("belay::cli::cleanup=debug", "belay_cleanup=debug"),
-        ("belay::cleanup=debug", "belay_cleanup=debug"),
-    ] {
-        let filter = filter(Some(text), None).unwrap().to_string();
-        assert!(
-            filter.split(',').any(|actual| actual == directive),
-            "{text}: {filter}"
         );
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn start(
         process,
         shared,
     };
-    let handover = factory.handover(controller_options.webhook_pods);
+    let handover = factory.handover();
     let busy = factory.busy();
     let mut tasks = plans::start(
         process,
@@ -107,18 +107,14 @@ struct ControllerFactory<'a> {
 
 impl ControllerFactory<'_> {
     /// Creates the controller that runs handovers. `webhook_selector` is the label selector of the webhook pods.
-    fn handover(&self, webhook_selector: Option<String>) -> handover::Controller {
+    fn handover(&self) -> handover::Controller {
         let namespace = &self.options.namespace;
         let cost_exclusions = CostExclusions::new(
             self.process.config.rules(namespace),
             &self.process.rule_selectors,
             self.shared.index.rules(),
         );
-        let webhook_pods = webhook_selector.map(|selector| handover::WebhookPods {
-            namespace: namespace.clone(),
-            selector,
-        });
-        handover::Controller::new(self.shared.clone(), cost_exclusions, webhook_pods)
+        handover::Controller::new(self.shared.clone(), cost_exclusions)
     }
 
     /// Creates the controller that maintains the hints on busy pods.

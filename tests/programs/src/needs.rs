@@ -30,7 +30,6 @@ pub enum Need {
     KedaCrd,
     CertManagerCrds,
     LatestRelease,
-    EarlierReleases,
     /// Only the benchmarks run it.
     PeerWebhook,
 }

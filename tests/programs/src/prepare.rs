@@ -25,10 +25,7 @@ impl Need {
             }
             Self::KedaCrd => super::scaled_objects().map(drop),
             Self::CertManagerCrds => super::cert_manager().map(drop),
-            Self::LatestRelease => released::LATEST.binary().map(drop),
-            Self::EarlierReleases => released::EARLIER
-                .iter()
-                .try_for_each(|release| release.binary().map(drop)),
+            Self::LatestRelease => released::binary().map(drop),
             Self::PeerWebhook => super::peer_webhook().map(drop),
         }
     }

@@ -254,7 +254,7 @@ impl Cluster {
     /// # Errors
     /// See [`Cluster::install_belay`].
     pub async fn belay_with(&self, values: Value) -> anyhow::Result<Belay> {
-        let mut all_values = json!({ "logLevel": "info,belay::controllers::queue=debug" });
+        let mut all_values = json!({ "logLevel": "info,belay_controllers::queue=debug" });
         super::merge(&mut all_values, &values);
         let install = async || self.install_belay(all_values).await.map(drop);
         self.0.belay.get_or_try_init(install).await?;

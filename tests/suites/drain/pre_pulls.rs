@@ -81,7 +81,7 @@ fn pre_pull_has_the_pull_secret_of_the_replacement() {
 #[test]
 fn user_who_cannot_create_pods_drains_without_a_pre_pull() {
     test("no-pre-pull", async |ns: &Namespace| {
-        let rules = rules_in("fixtures/drain-role-0.5.0.yaml", "belay-drain")?;
+        let rules = rules_in("fixtures/drain-role-without-pre-pulls.yaml", "belay-drain")?;
         let operator = Operator::with_rules(ns, "operator", &rules).await?;
         let run = move_database(ns, &operator).await?;
 

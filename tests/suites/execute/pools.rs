@@ -71,7 +71,7 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
         let price = cluster.namespace("price").await?;
         let mut values = values("Execute", &[ns, &free, &drivers, &price]);
         values["consolidation"]["maxConcurrent"] = json!(2);
-        values["logLevel"] = json!("info,belay::controllers::execute::validate=debug");
+        values["logLevel"] = json!("info,belay_controllers::execute::validate=debug");
         let (belay, blocked, free, drivers, price) = tokio::try_join!(
             cluster.install_belay(values),
             Oversized::create(ns),
@@ -171,7 +171,7 @@ async fn command_waits_for_drivers(scene: &Oversized<'_>, belay: &Belay) -> anyh
             .await?;
         let record = execution(ns).await?;
         ensure!(
-            record["step"] == "Launching" && record["replacement"]["nodeClaim"] == claim,
+            record["step"] == "Launching" && record["replacements"][0]["nodeClaim"] == claim,
             "{record}"
         );
         ensure!(

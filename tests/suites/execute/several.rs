@@ -86,10 +86,6 @@ impl<'a> Tight<'a> {
         let launched = async || {
             let record = execution(self.ns).await?;
             ensure!(record["step"] == "Launching", "{record}");
-            ensure!(
-                record["replacement"]["nodeClaim"] == record["replacements"][0]["nodeClaim"],
-                "{record}"
-            );
             let mut names = BTreeSet::new();
             for replacement in record["replacements"].as_array().into_iter().flatten() {
                 let name = replacement["nodeClaim"]

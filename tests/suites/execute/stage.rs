@@ -302,7 +302,7 @@ pub(crate) async fn wait_for_launching(ns: &Namespace) -> anyhow::Result<Value> 
             ensure!(record["step"] == "Launching", "{status:#}");
             ns.get(
                 "nodeclaim",
-                record["replacement"]["nodeClaim"]
+                record["replacements"][0]["nodeClaim"]
                     .as_str()
                     .context("no NodeClaim yet")?,
             )

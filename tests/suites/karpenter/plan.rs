@@ -256,7 +256,7 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         plugin
             .run(&[
                 "snapshot",
-                "--anonymise",
+                "--anonymize",
                 "--file",
                 &anonymous_file,
                 "--as",

@@ -15,7 +15,7 @@ pub(super) enum Tier {
     Chart,
     /// Also needs the prebuilt control plane.
     Default,
-    /// The rest of CI. Can need Go, Chromium, other tools and the latest released commit.
+    /// The rest of CI. Can need Go, Chromium and other tools.
     Extended,
     /// Only the release run has it, because it is slow or builds other programs.
     Release,
@@ -143,7 +143,7 @@ const CHART_DOCS: &[&str] = &[
 ];
 
 /// The chart tests that start a cluster.
-const CHART_LIVE: &[&str] = &["live::", "upgrade::upgrade_restarts_", "warnings::"];
+const CHART_LIVE: &[&str] = &["live::", "warnings::"];
 
 /// The chart tests that need a Go program or a Go module.
 const CHART_ORACLES: &[&str] = &[
@@ -381,9 +381,6 @@ pub(super) static STAGES: &[Stage] = &[
         "tests/suites/karpenter/launches.rs",
         "tests/suites/karpenter/leases.rs",
     ]),
-    suite("upgrade", Tier::Extended, 360, &["upgrade::"], [1, 2, 100])
-        .with_simulation()
-        .needs(&[Need::Karpenter, Need::LatestRelease]),
     suite(
         "steering",
         Tier::Release,
@@ -394,16 +391,9 @@ pub(super) static STAGES: &[Stage] = &[
     .with_simulation()
     .needs(&[Need::Karpenter])
     .subject(EXECUTION),
-    suite(
-        "upgrade-earlier",
-        Tier::Release,
-        700,
-        &["upgrade::earlier::"],
-        [1, 3, 150],
-    )
-    .with_simulation()
-    .needs(&[Need::Karpenter, Need::EarlierReleases])
-    .subject(&["tests/suites/upgrade", "tests/programs/src/released.rs"]),
+    suite("upgrade", Tier::Release, 100, &["upgrade::"], [1, 1, 100])
+        .needs(&[Need::LatestRelease])
+        .subject(&["tests/suites/upgrade.rs", "tests/programs/src/released.rs"]),
     suite(
         "timeouts",
         Tier::Release,

@@ -23,6 +23,7 @@ template:
         {{- include "belay.containerImage" $root | nindent 8 }}
         args:
           - cleanup
+          - --as-hook
           {{- with .job.args }}
           {{- toYaml . | nindent 10 }}
           {{- end }}
@@ -38,9 +39,6 @@ template:
             value: {{ include "belay.controllerName" $root }}
           - name: BELAY_MUTATING_CONFIGURATION
             value: {{ include "belay.fullname" $root | quote }}
-          # An environment variable instead of a flag, so that older images ignore it.
-          - name: BELAY_AS_HOOK
-            value: "true"
           {{- include "belay.logEnv" $root | nindent 10 }}
           {{- with $values.extraEnv }}
           {{- toYaml . | nindent 10 }}

@@ -372,3 +372,11 @@ fn parser_error_has_the_line_or_key_but_no_value() {
         }
     }
 }
+
+/// The chart of commit `78c12ca` rendered this file. Never edit it.
+#[test]
+fn file_of_the_first_release_opens() {
+    let config = Config::parse(Path::new("0.1.0"), include_str!("stored/0.1.0.yaml")).unwrap();
+    assert_eq!(config.eviction_hold.default_policy.namespaces, ["shop"]);
+    assert_eq!(config.deletion_cost.node_pools, ["general"]);
+}

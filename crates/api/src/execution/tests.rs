@@ -66,5 +66,8 @@ fn record_of_an_earlier_version_keeps_its_replacement() {
         (read[0].step, read[0].launches("a-1")),
         (Step::Launching, true)
     );
-    assert_eq!(status_patch(&read)["execution"]["replacement"], replacement);
+    assert_eq!(
+        status_patch(&read)["execution"]["replacements"],
+        json!([replacement])
+    );
 }

@@ -5,10 +5,7 @@ fn at(second: i64) -> Timestamp {
 }
 
 fn read(status: &EvictionHoldStatus) -> (Option<Timestamp>, Option<Timestamp>) {
-    (
-        write_rejected_at(status, at(1)),
-        node_removal_canceled_at(status, at(1)),
-    )
+    (write_rejected_at(status), node_removal_canceled_at(status))
 }
 
 #[test]
@@ -63,31 +60,5 @@ fn reason_to_wait_round_trips() {
             }),
             expected
         );
-    }
-}
-
-#[test]
-fn messages_of_version_0_1_0_are_understood() {
-    let rejected = "no replica can be added to stand in for it, tried again and again: denied";
-    for (phase, message, expected) in [
-        (HoldPhase::Active, rejected, (Some(at(1)), None)),
-        (HoldPhase::Released, rejected, (None, None)),
-        (
-            HoldPhase::Released,
-            "replacement web-2 is available; its node has stayed",
-            (None, Some(at(1))),
-        ),
-        (
-            HoldPhase::Active,
-            "replacement web-2 is starting",
-            (None, None),
-        ),
-    ] {
-        let stored = EvictionHoldStatus {
-            phase: Some(phase),
-            message: Some(message.to_owned()),
-            ..Default::default()
-        };
-        assert_eq!(read(&stored), expected, "{message}");
     }
 }

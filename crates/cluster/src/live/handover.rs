@@ -11,17 +11,13 @@ use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ListParams;
-use kube::core::{PartialObjectMeta, SelectorExt as _};
+use kube::core::SelectorExt as _;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::capacity::{Exclusion, UpcomingNodes, capacity};
 use super::permissions::unless_forbidden;
 use crate::apply::{ApplyError, with_timeout};
-use crate::clock::Clock;
 use crate::project::removers::{budget_selector, budget_status};
-
-/// Label of the webhook pods that recognize a detached pod. Version 0.2.0 would treat it as unprotected.
-const SUPPORTS_DETACH_LABEL: &str = "belay.dev/supports-detach";
 
 /// The Events with which Karpenter (`pkg/controllers/provisioning/scheduling/events.go`) and Cluster Autoscaler
 /// (`processors/status/eventing_scale_up_processor.go`) report that they add a node for a pod.
@@ -272,33 +268,6 @@ fn reports_new_node(events: &[Event]) -> Option<bool> {
         .map(|event| (last_seen(event), has_reason(event, &NODE_ADDED)))
         .max()
         .map(|(_, is_added)| is_added)
-}
-
-/// Returns the name of a running webhook pod that does not recognize a detached pod, if there is one.
-pub async fn outdated_webhook(
-    client: &Client,
-    namespace: &str,
-    selector: &str,
-) -> Result<Option<String>, ApplyError> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let params = ListParams::default()
-        .labels(&format!("{selector},!{SUPPORTS_DETACH_LABEL}"))
-        .fields("status.phase=Running");
-    let description = "Belay's webhook pods".to_owned();
-    let listed = with_timeout(description, pods.list_metadata(&params)).await?;
-
-    // A pod on an unreachable node remains after its grace period, but receives no requests.
-    let can_serve = |pod: &&PartialObjectMeta<Pod>| {
-        pod.metadata
-            .deletion_timestamp
-            .as_ref()
-            .is_none_or(|at| at.0 > Clock::wall())
-    };
-    Ok(listed
-        .items
-        .iter()
-        .find(can_serve)
-        .map(kube::ResourceExt::name_any))
 }
 
 #[cfg(test)]

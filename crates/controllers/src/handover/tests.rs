@@ -75,7 +75,7 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
     ));
     Fixture {
         api,
-        controller: Controller::new(shared, CostExclusions::default(), None),
+        controller: Controller::new(shared, CostExclusions::default()),
     }
 }
 

@@ -35,14 +35,9 @@ fn undeclared_programs_are_denied() {
             "Need::KedaCrd",
         ),
         (
-            released::LATEST.binary().map(drop),
+            released::binary().map(drop),
             "the commit ",
             "Need::LatestRelease",
-        ),
-        (
-            released::THIRD.binary().map(drop),
-            "the commit c7fbec59",
-            "Need::EarlierReleases",
         ),
     ] {
         let error = result.unwrap_err().to_string();

@@ -333,7 +333,7 @@ fn no_value_of_a_variable_or_a_config_map_reaches_a_snapshot_or_an_output() {
         "forecast -f worker.json -n apps -o json",
         "forecast -f worker.json -n apps -o html",
         "snapshot",
-        "snapshot --anonymise",
+        "snapshot --anonymize",
         "plan -o json",
     ]);
     // Every sequence of three joints is one value, and the marker is in each of its positions.

@@ -57,7 +57,7 @@ fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
         STAGES.len()
     );
     let expected = "image certificate-modes certificates drain-upgrades situations execute cost \
-                    karpenter-comparisons karpenter-launches steering upgrade-earlier timeouts soak prometheus \
+                    karpenter-comparisons karpenter-launches steering upgrade timeouts soak prometheus \
                     mass-drain busy install rollouts argo-cd descheduler kustomize oldest-kubernetes requests harness \
                     chart-keys chart-oracles cost-large doc";
     assert_eq!(remaining.join(" "), expected);

@@ -13,16 +13,13 @@ fn stages_of(runs: &[Run]) -> impl Iterator<Item = &'static Stage> {
 }
 
 #[test]
-fn ci_builds_only_karpenter_and_the_latest_release() {
+fn ci_builds_only_karpenter() {
     let needs: BTreeSet<Need> = stages_of(&[Run::Default, Run::Extended])
         .flat_map(|stage| stage.needs)
         .copied()
         .collect();
     // KEDA's CRD is only downloaded.
-    assert_eq!(
-        needs,
-        BTreeSet::from([Need::Karpenter, Need::KedaCrd, Need::LatestRelease])
-    );
+    assert_eq!(needs, BTreeSet::from([Need::Karpenter, Need::KedaCrd]));
 }
 
 #[test]
@@ -34,7 +31,6 @@ fn ci_has_the_suites_that_guard_safety() {
         "execute::leader::a",
         "faults::leader::a",
         "security::limits::a",
-        "upgrade::holds_and_surges_survive_upgrade_and_rollback_from_latest_release",
         "differential::a",
         "drain::crashes::a",
         "forecast::differential::a",

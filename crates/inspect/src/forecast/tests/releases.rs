@@ -12,8 +12,10 @@
 //! | `0.6.0-data-store.json` | commit `6aafeabf` | `belay snapshot --from data-store.json` |
 //! | `0.7.0.json` | commit `6cf3dba2` | `belay snapshot --from dump.json` |
 //! | `0.7.0-data-store.json` | commit `6cf3dba2` | `belay snapshot --from data-store.json` |
+//! | `0.6.0-baseline.json` | commit `6aafeabf` | `belay forecast --all --from 0.6.0.json -o json` |
+//! | `0.7.0-baseline.json` | commit `6cf3dba2` | `belay forecast --all --from 0.7.0.json -o json` |
 
-use belay_forecast::{Drain, NodeSelection, Query};
+use belay_forecast::{Baseline, Drain, NodeSelection, Query};
 use belay_plan_types::{PlanOptions, Reason, WarningReason};
 
 use super::*;
@@ -260,5 +262,25 @@ fn older_snapshot_causes_one_warning_even_if_it_is_rewritten() {
             assert_eq!(warnings.len(), usize::from(lacks.is_some()), "{warnings:?}");
             assert!(lacks.is_none_or(|text| warnings[0].message.contains(text)));
         }
+    }
+}
+
+#[test]
+fn baselines_of_releases_accept_their_findings() {
+    for (snapshot, baseline) in [
+        (
+            include_str!("releases/0.6.0.json"),
+            include_str!("releases/0.6.0-baseline.json"),
+        ),
+        (
+            include_str!("releases/0.7.0.json"),
+            include_str!("releases/0.7.0-baseline.json"),
+        ),
+    ] {
+        let mut forecast = forecast_all(snapshot);
+        assert!(forecast.open_findings().next().is_some());
+
+        forecast.accept(&serde_json::from_str::<Baseline>(baseline).unwrap());
+        assert_eq!(forecast.open_findings().next(), None);
     }
 }
