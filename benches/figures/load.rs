@@ -1,9 +1,7 @@
-//! Compares the webhook under load with a no-op (bare) handler on the same server, and with a controller-runtime webhook
-//! that returns the same response.
+//! Compares the webhook under load with a controller-runtime webhook that returns the same response.
 
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
@@ -16,7 +14,7 @@ use crate::h2load::{self, RATE, Target};
 use crate::memory::{environment, resident};
 use crate::process::{Process, TempDir, free_address, path_from_env};
 use crate::reviews::{self, CREATION_BYTES};
-use crate::served::{self, BARE_PATH};
+use crate::served;
 use crate::table::{Table, Turns};
 
 /// The size of the cached cluster.
@@ -28,14 +26,12 @@ const PEER: &str = "BELAY_PEER_WEBHOOK";
 /// Enough rounds that one slow second does not move the median.
 const TURNS: usize = 11;
 
-/// Enough rounds to resolve a few percent, or 25% if results can double from one round to the next.
-const MANY_TURNS: usize = 51;
-
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     table.note("load generator", h2load::describe()?);
     let load = Load::start()?;
-    load.at_saturation(table)?;
-    load.at_rate(table)?;
+    let (_peer, peer) = load.start_peer()?;
+    load.at_saturation(&peer, table)?;
+    load.at_rate(&peer, table)?;
     let peak_mib = resident(load.server.id(), "VmHWM:");
     table.at_most(
         &format!("peak server memory with {} pods", SIZE.pods),
@@ -51,8 +47,6 @@ struct Load {
     server: Process,
     mutate: Target,
     evict: Target,
-    bare: Target,
-    bare_eviction: Target,
     certificate: rcgen::Certificate,
     folder: TempDir,
 }
@@ -69,29 +63,19 @@ impl Load {
             .envs(environment())
             .current_dir(folder.path());
         let mut server = Process::start(command.stdout(Stdio::piped()))?;
-        let (endpoints, bare) = server.ports()?;
+        let port = server.port()?;
         let creation = folder.write("creation", reviews::creation())?;
         let eviction = folder.write("eviction", reviews::eviction())?;
         Ok(Self {
             server,
             mutate: Target {
-                port: endpoints,
+                port,
                 path: PODS_PATH,
-                body: creation.clone(),
-            },
-            evict: Target {
-                port: endpoints,
-                path: EVICTION_PATH,
-                body: eviction.clone(),
-            },
-            bare: Target {
-                port: bare,
-                path: BARE_PATH,
                 body: creation,
             },
-            bare_eviction: Target {
-                port: bare,
-                path: BARE_PATH,
+            evict: Target {
+                port,
+                path: EVICTION_PATH,
                 body: eviction,
             },
             certificate: signed.cert,
@@ -134,65 +118,34 @@ impl Load {
         Ok(String::from_utf8(BASE64_STANDARD.decode(patch)?)?)
     }
 
-    fn at_saturation(&self, table: &mut Table) -> anyhow::Result<()> {
-        let label = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
-        let (_peer, peer) = self.start_peer()?;
-        let samples = Turns::take(
-            MANY_TURNS,
-            || self.saturated(&self.mutate),
-            || self.saturated(&self.bare),
-        )?;
-        let turns = samples.map(|(rate, _)| *rate);
-        let (ours, bare) = turns.medians();
-        let row = format!("{label}: {ours:.0} requests/s; bare handler: {bare:.0}");
-        table.at_least(&row, turns.ratio(), 0.9, "times as many");
-        let turns = samples.map(|(_, micros)| *micros);
-        let (ours, bare) = turns.medians();
-        let row = format!("… server CPU time per request: {ours:.0} and {bare:.0} µs");
-        table.note(&row, format!("{:.2} times as much", turns.ratio()));
+    fn at_saturation(&self, peer: &Target, table: &mut Table) -> anyhow::Result<()> {
         let turns = Turns::take(TURNS, || self.mutate.saturated(), || peer.saturated())?;
         let (ours, theirs) = turns.medians();
-        let row = format!("{label}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
-        table.at_least(&row, turns.ratio(), 3.0, "times as many");
+        let row = format!(
+            "patch a pod of {} kB at saturation: {ours:.0} requests/s; controller-runtime: {theirs:.0}",
+            CREATION_BYTES / 1024
+        );
+        table.at_least(&row, turns.ratio(), 5.0, "times as many");
         Ok(())
     }
 
-    fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
+    fn at_rate(&self, peer: &Target, table: &mut Table) -> anyhow::Result<()> {
+        let turns = Turns::take(TURNS, || self.mutate.at_rate(), || peer.at_rate())?;
+        let (ours, theirs) = turns.map(|times| times.percentile(99)).medians();
+        table.note(
+            &format!("patch a pod at {RATE} requests/s, p99"),
+            format!("{ours:.2} ms; controller-runtime: {theirs:.2} ms"),
+        );
+
         let response = self.evict.send_one(self.certificate.der())?;
         ensure!(
             response["status"]["code"] == 429,
             "the eviction is not held: {response}"
         );
-        for (what, target, bare, max_ratio, turns) in [
-            ("patch a pod", &self.mutate, &self.bare, 1.25, MANY_TURNS),
-            (
-                "hold an eviction",
-                &self.evict,
-                &self.bare_eviction,
-                1.5,
-                MANY_TURNS / 2,
-            ),
-        ] {
-            let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
-            let turns = turns.map(|times| times.percentile(99));
-            let (ours, bare) = turns.medians();
-            let row = format!(
-                "{what} at {RATE} requests/s, p99: {ours:.2} ms; bare handler: {bare:.2} ms"
-            );
-            table.at_most(&row, turns.ratio(), max_ratio, "times as long");
-        }
+        table.note(
+            &format!("hold an eviction at {RATE} requests/s, p99"),
+            format!("{:.2} ms", self.evict.at_rate()?.percentile(99)),
+        );
         Ok(())
-    }
-
-    /// Measures responses per second, and the server's CPU time per response in microseconds.
-    fn saturated(&self, target: &Target) -> anyhow::Result<(f64, f64)> {
-        let (before, started) = (self.server.cpu_time()?, Instant::now());
-        let rate = target.saturated()?;
-        let cores = self
-            .server
-            .cpu_time()?
-            .saturating_sub(before)
-            .div_duration_f64(started.elapsed());
-        Ok((rate, cores * 1e6 / rate))
     }
 }

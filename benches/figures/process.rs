@@ -28,19 +28,11 @@ impl Process {
         self.0.id()
     }
 
-    /// Returns the CPU time that all threads have used so far.
-    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
-        // utime and stime.
-        cpu_time(self.id(), 11)
-    }
-
-    /// Reads two ports from the first two lines of the output.
-    pub(crate) fn ports(&mut self) -> anyhow::Result<(u16, u16)> {
-        let mut lines =
-            BufReader::new(self.0.stdout.take().context("the server has no output")?).lines();
-        let mut port =
-            || -> anyhow::Result<u16> { Ok(lines.next().context("the server exited")??.parse()?) };
-        Ok((port()?, port()?))
+    /// Reads a port from the first line of the output.
+    pub(crate) fn port(&mut self) -> anyhow::Result<u16> {
+        let output = self.0.stdout.take().context("the server has no output")?;
+        let line = BufReader::new(output).lines().next();
+        Ok(line.context("the server exited")??.parse()?)
     }
 
     /// Polls until the closure returns a value. Fails if the process exits or the wait times out.
@@ -119,19 +111,14 @@ pub(crate) fn path_from_env(variable: &str) -> anyhow::Result<PathBuf> {
 
 /// Returns the CPU time of the child processes that have exited.
 pub(crate) fn cpu_time_of_children() -> anyhow::Result<Duration> {
-    // cutime and cstime.
-    cpu_time(std::process::id(), 13)
-}
-
-/// Adds two fields of proc_pid_stat(5), which are counted from the end of the name and in hundredths of a second.
-fn cpu_time(process: u32, first_field: usize) -> anyhow::Result<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The fields cutime and cstime of proc_pid_stat(5) are the 14th and 15th after the name, in hundredths of a second.
+    let stat = std::fs::read_to_string("/proc/self/stat")?;
     let fields = stat
         .rsplit(')')
         .next()
         .unwrap_or_default()
         .split_whitespace()
-        .skip(first_field)
+        .skip(13)
         .take(2);
     Ok(Duration::from_millis(
         10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?,

@@ -1,13 +1,10 @@
-//! The child process that serves the load: the webhook's endpoints with populated caches, and the same server with a
-//! no-op handler.
+//! The child process that serves the load: the webhook's endpoints with populated caches.
 
 use std::io::Read as _;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use axum::Router;
-use axum::routing::post;
 use belay_api::config::Config;
 use belay_cluster::cache::index::{Index, IndexSink, Policy, PolicyTarget};
 use belay_cluster::metrics::Metrics;
@@ -17,8 +14,6 @@ use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::Sink as _;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::{Handlers, fail_open, router, runtime};
-use bytes::Bytes;
-use http::{HeaderValue, header};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -33,14 +28,11 @@ use crate::reviews::Workload;
 /// The argument that makes a child process serve.
 pub(crate) const CHILD: &str = "serve";
 
-/// The path of the no-op handler.
-pub(crate) const BARE_PATH: &str = "/bare";
-
 /// The TLS files in the working directory, with the names that controller-runtime expects.
 pub(crate) const CERTIFICATE: &str = "tls.crt";
 pub(crate) const KEY: &str = "tls.key";
 
-/// Serves until standard input closes. Prints the ports of the webhook's endpoints and of the bare handler.
+/// Serves until standard input closes. Prints its port.
 pub(crate) fn child(pods: usize) -> ExitCode {
     let served = runtime()
         .map_err(anyhow::Error::from)
@@ -63,34 +55,25 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     let metrics = Arc::new(Metrics::default());
     let telemetry = metrics.register(Telemetry::register);
     let endpoints = router(Arc::new(handlers(index, metrics, &stop)?));
-    // Both servers use the binary's limits and fallback, and share one certificate.
     let resolver = CertResolver::new();
     resolver.set_certified(certificate()?);
     let tls = resolver.server_config(None)?;
-    let bare = Router::new().route(BARE_PATH, post(bare_handler));
-    for router in [endpoints, bare] {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        println!("{}", listener.local_addr()?.port());
-        let server = Server::https(Arc::clone(&tls), router)
-            .fallback(fail_open)
-            .telemetry(telemetry.clone());
-        let options = Options {
-            linger: std::time::Duration::ZERO,
-            ..Options::default()
-        };
-        tokio::spawn(server.options(options).serve(listener, stop.clone()));
-    }
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    println!("{}", listener.local_addr()?.port());
+
+    // The server has the binary's limits and fallback.
+    let server = Server::https(tls, endpoints)
+        .fallback(fail_open)
+        .telemetry(telemetry);
+    let options = Options {
+        linger: std::time::Duration::ZERO,
+        ..Options::default()
+    };
+    tokio::spawn(server.options(options).serve(listener, stop.clone()));
     tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new())).await??;
     stop.cancel();
     drop(costs);
     Ok(())
-}
-
-/// Returns a constant response, to measure the fixed cost of a request.
-async fn bare_handler(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
-    let json = HeaderValue::from_static("application/json");
-    let response = r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":"0","allowed":true}}"#;
-    ([(header::CONTENT_TYPE, json)], response)
 }
 
 fn certificate() -> anyhow::Result<Arc<CertifiedKey>> {

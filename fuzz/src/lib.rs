@@ -73,19 +73,11 @@ fn assert_one_line(message: &str) {
     assert!(!message.contains('\n'), "{message:?}");
 }
 
-/// Checks that the review parser agrees with serde_json, and that the response is valid JSON with the request's UID.
+/// Checks that the response to a review is valid JSON with the request's UID.
 pub fn review(data: &[u8]) {
     let Ok(review) = Review::parse(data) else {
         return;
     };
-    if let Ok(strictly) = serde_json::from_slice::<Review<'_>>(data) {
-        // Only serde accepts a JSON array as a struct.
-        let whole: Value = serde_json::from_slice(data).unwrap_or_default();
-        if whole["request"].is_object() && !whole["request"]["userInfo"].is_array() {
-            let skimmed: Option<Review<'_>> = Review::parse_with_object(data);
-            assert_eq!(format!("{skimmed:?}"), format!("{:?}", Some(strictly)));
-        }
-    }
     let Some(request) = &review.request else {
         return;
     };

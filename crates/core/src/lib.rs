@@ -8,7 +8,6 @@ pub mod api_versions;
 pub mod do_not_disrupt;
 pub mod drainability;
 pub mod duration;
-pub mod encoding;
 pub mod eviction;
 mod int_or_percent;
 pub mod labels;

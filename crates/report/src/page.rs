@@ -4,6 +4,7 @@
 //! Otherwise each row is one line, for grep. Widths are counted in characters, which equals columns for Kubernetes names.
 
 use anstyle::{AnsiColor, Style};
+use std::borrow::Cow;
 
 /// The width at which titles, paragraphs and bullets are wrapped, unless the terminal is narrower.
 pub const TEXT_WIDTH: usize = 100;
@@ -316,24 +317,14 @@ fn columns(text: &str) -> usize {
 }
 
 /// Wraps text between words into lines of at most `max_width` columns. A longer word gets its own line.
-fn wrap(text: &str, max_width: Option<usize>) -> Vec<String> {
-    let Some(limit) = max_width.filter(|room| columns(text) > *room) else {
-        return vec![text.to_owned()];
+fn wrap(text: &str, max_width: Option<usize>) -> Vec<Cow<'_, str>> {
+    let Some(width) = max_width else {
+        return vec![text.into()];
     };
-
-    let mut lines = Vec::new();
-    let mut line = String::new();
-    for word in text.split(' ') {
-        if !line.is_empty() && columns(&line) + 1 + columns(word) > limit {
-            lines.push(std::mem::take(&mut line));
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(word);
-    }
-    lines.push(line);
-    lines
+    let options = textwrap::Options::new(width)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::wrap(text, options)
 }
 
 #[cfg(test)]

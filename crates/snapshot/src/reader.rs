@@ -225,7 +225,7 @@ impl ClusterReader {
         is_truncated: &Cell<bool>,
     ) -> Result<(), LineError> {
         let stored = self.collector.store.len();
-        let text = stream::decode(input)?;
+        let text = stream::decode(input);
         let has_content = read_file(text, &mut self.collector)?;
         let has_objects = self.collector.store.len() > stored;
 

@@ -6,8 +6,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use belay_core::encoding::Utf16;
-use encoding_rs::{UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 
@@ -141,22 +139,16 @@ pub(super) fn open_text<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     let limit = RatioLimit::default();
     let input = limit.count_input(input, &Progress::default());
     let decompressed = limit.decompress(input)?;
-    decode(decompressed)
+    Ok(decode(decompressed))
 }
 
-/// Converts the input to UTF-8.
-pub(super) fn decode<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (prefix, input) = peek(input, 4)?;
-    let encoding = match Utf16::detect(&prefix) {
-        Some(Utf16::LittleEndian) => UTF_16LE,
-        Some(Utf16::BigEndian) => UTF_16BE,
-        None => return Ok(Text::new(input)),
-    };
-
-    let decoder = DecodeReaderBytesBuilder::new()
-        .encoding(Some(encoding))
-        .build(input);
-    Ok(Text::new(decoder))
+/// Converts UTF-16 with a byte order mark to UTF-8. Other input is unchanged.
+pub(super) fn decode<'a>(input: impl Read + 'a) -> Text<'a> {
+    Text::new(
+        DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .build(input),
+    )
 }
 
 /// Returns up to `length` leading bytes, and a reader for the entire input.

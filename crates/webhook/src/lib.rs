@@ -14,7 +14,6 @@ mod pinned;
 pub mod pods;
 pub mod recorder;
 pub mod review;
-mod skim;
 mod stale_cache;
 pub mod steering;
 #[cfg(test)]
@@ -280,7 +279,7 @@ impl Route {
 
         // The object of the pods endpoint is parsed in the same pass as its review. Other handlers parse their own.
         if matches!(self.endpoint, Endpoint::Pods)
-            && let Some(review) = Review::parse_with_object(body)
+            && let Ok(review) = serde_json::from_slice::<Review<'_, pods::Pod<'_>>>(body)
             && let Some(request) = &review.request
         {
             let answer = pods::answer(&self.handlers, request, body);

@@ -13,39 +13,44 @@ use belay_decide::node_affinity::{self, AffinityPatch, ROLLOUT_HASH_LABEL, TEMPL
 use belay_decide::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
+use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
 use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
-use super::skim::{Json, Skim, skim_fields};
 use belay_cluster::cache::index::derive_workload_name;
 use belay_cluster::populate::REPLICA_SETS_WATCH;
-use belay_cluster::project::busy::MIRROR_ANNOTATION;
 use belay_cluster::settings::Settings;
 
 /// The fields of a new pod that the handler reads.
-#[derive(Debug, Default)]
+#[derive(Debug, Deserialize)]
 pub struct Pod<'a> {
+    #[serde(borrow, default)]
     metadata: Meta<'a>,
     /// A pod without a spec is not patched.
+    #[serde(borrow)]
     spec: Option<Spec<'a>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Meta<'a> {
-    labels: Option<Labels<'a>>,
+    labels: Option<Labels>,
+    #[serde(borrow)]
     annotations: Option<Annotations<'a>>,
-    replica_set: Option<ReplicaSet<'a>>,
+    owner_references: Option<Vec<Owner>>,
 }
 
-#[derive(Debug, Default)]
-struct Labels<'a> {
-    template_hash: Option<Cow<'a, str>>,
-    rollout_hash: Option<Cow<'a, str>>,
+#[derive(Debug, Deserialize)]
+struct Labels {
+    #[serde(rename = "pod-template-hash")]
+    template_hash: Option<String>,
+    #[serde(rename = "rollouts-pod-template-hash")]
+    rollout_hash: Option<String>,
 }
 
-impl Labels<'_> {
+impl Labels {
     fn get(&self, key: &str) -> Option<&str> {
         match key {
             TEMPLATE_HASH_LABEL => self.template_hash.as_deref(),
@@ -55,54 +60,32 @@ impl Labels<'_> {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Deserialize)]
 struct Annotations<'a> {
+    #[serde(borrow, rename = "kubernetes.io/config.mirror")]
     mirror: Option<&'a RawValue>,
 }
 
-/// The name of the controlling ReplicaSet, read from `ownerReferences`.
-#[derive(Debug, Default)]
-struct ReplicaSet<'a>(Option<Cow<'a, str>>);
-
-impl<'a> Skim<'a> for ReplicaSet<'a> {
-    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        json.list(|owner: Owner<'a>| {
-            if owner.controller == Some(true) && owner.kind == "ReplicaSet" {
-                self.0.get_or_insert(owner.name);
-            }
-        })
-    }
-}
-
-#[derive(Debug, Default)]
-struct Owner<'a> {
-    kind: Cow<'a, str>,
-    name: Cow<'a, str>,
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Owner {
+    kind: String,
+    name: String,
     controller: Option<bool>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Spec<'a> {
+    #[serde(borrow)]
     affinity: Option<&'a RawValue>,
+    #[serde(borrow, rename = "topologySpreadConstraints")]
     topology_spread: Option<&'a RawValue>,
-    node_name: Option<Cow<'a, str>>,
+    node_name: Option<String>,
+    #[serde(borrow)]
     eviction_responders: Option<&'a RawValue>,
+    #[serde(borrow)]
     scheduling_group: Option<&'a RawValue>,
-}
-
-skim_fields! {
-    Pod { metadata: "metadata", spec: "spec" }
-    Meta { labels: "labels", annotations: "annotations", replica_set: "ownerReferences" }
-    Labels { template_hash: TEMPLATE_HASH_LABEL, rollout_hash: ROLLOUT_HASH_LABEL }
-    Annotations { mirror: MIRROR_ANNOTATION }
-    Owner { kind: "kind", name: "name", controller: "controller" }
-    Spec {
-        affinity: "affinity",
-        topology_spread: "topologySpreadConstraints",
-        node_name: "nodeName",
-        eviction_responders: "evictionResponders",
-        scheduling_group: "schedulingGroup"
-    }
 }
 
 /// Handles the review of a pod creation. `body` is the complete review.
@@ -145,9 +128,11 @@ impl Pod<'_> {
 
     /// Returns the qualified name of the pod's workload.
     fn workload(&self) -> Option<Cow<'_, str>> {
-        let ReplicaSet(name) = self.metadata.replica_set.as_ref()?;
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        let replica_set =
+            owners.find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
         let label = |key: &str| self.metadata.labels.as_ref()?.get(key);
-        derive_workload_name(name.as_deref()?, label)
+        derive_workload_name(&replica_set.name, label)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parses AdmissionReview requests and encodes responses.
 //!
-//! Only the fields that decisions need are parsed, and they borrow from the body. A typed round trip costs five times as
+//! Only the fields that decisions need are parsed. A typed round trip costs five times as
 //! much and drops fields that are newer than the types. Parsing is lenient where servers and clients differ: policy/v1
 //! and v1beta1 bodies, a missing `metadata.namespace`, and a missing `userInfo`.
 
@@ -13,8 +13,6 @@ use base64::engine::general_purpose::PAD;
 use belay_decide::busy::eviction::ORIGINAL_POD_GONE;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-
-use super::skim::{self, Json, Skim, skim_fields};
 
 /// An incoming AdmissionReview. Its object stays unparsed, unless `O` is a type to parse it into in the same pass.
 #[derive(Debug, Deserialize)]
@@ -100,82 +98,9 @@ pub struct UidPrecondition<'a> {
 impl<'a> Review<'a> {
     /// Parses a request body.
     pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
-        match Self::parse_with_object(body) {
-            Some(review) => Ok(review),
-            // Fall back to serde_json, because only it reports the location of an error.
-            None => serde_json::from_slice(body),
-        }
+        serde_json::from_slice(body)
     }
 }
-
-impl<'a, O> Review<'a, O>
-where
-    Option<O>: Skim<'a>,
-{
-    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
-    pub fn parse_with_object(body: &'a [u8]) -> Option<Self> {
-        // The skipped parts must be valid UTF-8 too.
-        simdutf8::basic::from_utf8(body).ok()?;
-        skim::from_slice(body)
-    }
-}
-
-impl<O> Default for Review<'_, O> {
-    fn default() -> Self {
-        Self {
-            api_version: None,
-            request: None,
-        }
-    }
-}
-
-impl<O> Default for Request<'_, O> {
-    fn default() -> Self {
-        Self {
-            uid: Cow::Borrowed(""),
-            name: None,
-            namespace: None,
-            dry_run: None,
-            user_info: None,
-            object: None,
-        }
-    }
-}
-
-impl<'a, O> Skim<'a> for Review<'a, O>
-where
-    Option<O>: Skim<'a>,
-{
-    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        json.object(&mut [
-            ("apiVersion", &mut self.api_version),
-            ("request", &mut self.request),
-        ])
-    }
-}
-
-impl<'a, O> Skim<'a> for Request<'a, O>
-where
-    Option<O>: Skim<'a>,
-{
-    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        let mut uid: Option<Cow<'a, str>> = None;
-        json.object(&mut [
-            ("uid", &mut uid),
-            ("name", &mut self.name),
-            ("namespace", &mut self.namespace),
-            ("dryRun", &mut self.dry_run),
-            ("userInfo", &mut self.user_info),
-            ("object", &mut self.object),
-        ])?;
-
-        // The UID is the only required field.
-        self.uid = uid?;
-        Some(())
-    }
-}
-
-skim_fields! { UserInfo { username: "username" } }
 
 impl<'a> Request<'a> {
     /// Parses the request's object. Returns `None` if it is missing or malformed.

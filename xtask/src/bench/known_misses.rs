@@ -1,13 +1,10 @@
 //! The missed targets that fail a run only if they worsen. contributing/benchmarks.md states their causes.
 
-/// A text that only that row contains, and its published result.
-const KNOWN: [(&str, f64); 2] = [
-    ("requests/s; bare handler", 0.88),
-    (
-        "| peak memory while listing and planning 50000 pods",
-        168.86,
-    ),
-];
+/// A text that only that row contains, and its published result. A smaller result is better.
+const KNOWN: [(&str, f64); 1] = [(
+    "| peak memory while listing and planning 50000 pods",
+    168.86,
+)];
 
 /// Results vary between runs, so a result is worse only if it differs from the published one by this factor.
 const NOISE: f64 = 1.15;
@@ -22,17 +19,9 @@ pub(super) fn mark(row: &str) -> String {
         .iter()
         .find(|(text, _)| row.contains(text))
         .map(|(_, published)| *published);
-    let worsened_by = |(measured, published): (f64, f64)| {
-        if row.contains("| at least ") {
-            published / measured
-        } else {
-            measured / published
-        }
-    };
     if measured
         .zip(published)
-        .map(worsened_by)
-        .is_some_and(|factor| factor <= NOISE)
+        .is_some_and(|(measured, published)| measured / published <= NOISE)
     {
         row.replace("| missed |", "| known miss |")
     } else {

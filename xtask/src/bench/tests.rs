@@ -33,14 +33,6 @@ fn missed_and_unmeasured_targets_fail_the_run() {
             true,
         ),
         (
-            "| patch: 8 requests/s; bare handler: 10 | 0.80 times | at least 0.9 times | missed |",
-            false,
-        ),
-        (
-            "| patch: 7 requests/s; bare handler: 10 | 0.70 times | at least 0.9 times | missed |",
-            true,
-        ),
-        (
             "| patch: 8 requests/s; controller-runtime: 4 | 2.00 times | at least 3 times | missed |",
             true,
         ),

@@ -6,7 +6,6 @@
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
-use belay_core::encoding::Utf16;
 use kube::config::{AuthInfo, Kubeconfig, KubeconfigError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -265,21 +264,8 @@ fn check_file(field: &str, file: Option<&str>) -> Result<(), ClientError> {
 
 /// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes, and removes the byte order mark.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
-    let text = match Utf16::detect(bytes) {
-        Some(Utf16::LittleEndian) => decode_utf16(bytes, u16::from_le_bytes)?,
-        Some(Utf16::BigEndian) => decode_utf16(bytes, u16::from_be_bytes)?,
-        None => String::from_utf8(bytes.to_vec()).ok()?,
-    };
-    Some(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else {
-        return None;
-    };
-    char::decode_utf16(pairs.iter().copied().map(to_unit))
-        .collect::<Result<String, _>>()
-        .ok()
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    (!is_malformed).then(|| text.into_owned())
 }
 
 /// Unsets empty fields, resolves paths, and joins the lines of base64 data.

@@ -200,10 +200,6 @@ fn every_format_gives_the_same_cluster() {
             "UTF-16BE",
             utf16(&full_list.to_string(), u16::to_be_bytes, true),
         ),
-        (
-            "UTF-16LE without a byte order mark",
-            utf16(&full_list.to_string(), u16::to_le_bytes, false),
-        ),
         ("gzip", gzip(yaml_list.as_bytes())),
         (
             "multi-member gzip",

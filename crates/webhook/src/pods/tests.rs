@@ -1,7 +1,6 @@
 use serde_json::json;
 
 use super::*;
-use crate::skim::from_slice;
 
 #[test]
 fn workload_is_derived_from_controlling_replica_set() {
@@ -29,7 +28,7 @@ fn workload_is_derived_from_controlling_replica_set() {
         let text =
             json!({"metadata": {"labels": {label: "a"}, "ownerReferences": owners}}).to_string();
         assert_eq!(
-            from_slice::<Pod<'_>>(text.as_bytes())
+            serde_json::from_str::<Pod<'_>>(&text)
                 .unwrap()
                 .workload()
                 .as_deref(),

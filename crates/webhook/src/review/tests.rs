@@ -62,26 +62,12 @@ fn request_requires_only_uid() {
 }
 
 #[test]
-fn skimmed_review_matches_serde_json() {
+fn every_field_of_a_recorded_review_is_read() {
     let text = include_str!(
         "../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json"
     );
-    let parsed: Review<'_> = serde_json::from_str(text).unwrap();
-    let skimmed: Review<'_> = Review::parse_with_object(text.as_bytes()).unwrap();
-    assert_eq!(format!("{skimmed:?}"), format!("{parsed:?}"));
-    assert!(
-        !format!("{parsed:?}").contains("None"),
-        "the fixture must set every field: {parsed:?}"
-    );
-}
-
-#[test]
-fn string_without_escapes_is_borrowed() {
-    let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#)
-        .unwrap()
-        .request
-        .unwrap();
-    assert!(matches!(request.name, Some(Cow::Borrowed("web"))));
+    let review = Review::parse(text.as_bytes()).unwrap();
+    assert!(!format!("{review:?}").contains("None"), "{review:?}");
 }
 
 #[test]
