@@ -23,6 +23,7 @@ pub mod quorum;
 pub mod scale_down;
 pub mod shell;
 pub mod taints;
+pub mod threads;
 pub mod wording;
 pub mod workload;
 

@@ -1,5 +1,8 @@
 //! The entry point: simulates the cluster as it is, and then with the fixes of its findings.
 
+use std::sync::mpsc;
+
+use belay_core::threads;
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
@@ -8,11 +11,10 @@ use jiff::Timestamp;
 
 use crate::changes::{self, Trial};
 use crate::facts::{ControlPlane, Facts};
-use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
-use crate::{dependents, fixes, gaps, harm, node_order};
+use crate::{dependents, estimates, fixes, gaps, harm, node_order};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -39,7 +41,7 @@ pub fn forecast(
     let needs_objects = progress.is_none() && changes::can_create_pods(&facts, query);
     let objects = needs_objects.then(|| builder.clone());
 
-    let mut simulation = Simulation {
+    let simulation = Simulation {
         now,
         options,
         query,
@@ -53,13 +55,25 @@ pub fn forecast(
         let cordoned = || model.cordoned_nodes().map(str::to_owned).collect();
         facts.kept_cordons.get_or_insert_with(cordoned);
     }
-    let mut inventory = Inventory::new(&model, facts.clone());
 
-    simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
-    let mut forecast = match progress {
-        Some(_) => simulation.run(&inventory)?,
-        None => simulation.run_with_estimates(&mut inventory, &facts)?,
+    // The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
+    let (sender, receiver) = mpsc::channel();
+    let simulate = || {
+        let (simulation, mut inventory) = simulation.prepare(&model, &facts);
+        inventory.expected_outages = estimates::awaited(receiver);
+        let forecast = simulation.run(&inventory);
+        (simulation, inventory, forecast)
     };
+    let estimate = || {
+        let sender = progress.is_none().then_some(sender);
+        sender.map(|sender| estimates::simulate(&simulation, &model, &facts, &sender))
+    };
+    let ((simulation, mut inventory, forecast), expected) = threads::join(simulate, estimate);
+
+    let mut forecast = forecast?;
+    if let Some(expected) = expected.transpose()? {
+        estimates::add_durations(&mut forecast, &expected);
+    }
     forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);
     // A run in progress needs only its next node, and neither fixes nor warnings about the input.

@@ -1,9 +1,6 @@
 //! Builds the model, runs the drains or outage scenarios, and assembles the result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::resume_unwind;
-use std::sync::mpsc;
-use std::thread;
 
 use belay_core::labels::ZONE;
 use belay_core::operators::Operator;
@@ -15,8 +12,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
-use crate::facts::Facts;
-use crate::facts::Storage;
+use crate::facts::{Facts, Storage};
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
@@ -25,7 +21,7 @@ use crate::report::{
     NodeSchedule,
 };
 use crate::run::{Afterward, DrainTimes, NodeOrder, Run};
-use crate::{estimates, node_pools, rollout};
+use crate::{node_order, node_pools, rollout};
 
 /// What all simulations of one forecast share.
 pub(crate) struct Simulation<'a> {
@@ -57,37 +53,22 @@ impl Simulation<'_> {
         }
     }
 
-    /// Like [`Self::run`], but each duration also has an estimate. `facts` are those of the inventory.
-    ///
-    /// The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
-    pub(crate) fn run_with_estimates(
+    /// Returns the inventory of a model, and a simulation with the order in which `belay drain` would visit its nodes.
+    pub(crate) fn prepare<'m>(
         &self,
-        inventory: &mut Inventory<'_>,
+        model: &'m DrainModel,
         facts: &Facts,
-    ) -> Result<Forecast, NotFound> {
-        let (sender, receiver) = mpsc::channel();
-        inventory.expected_outages = estimates::awaited(receiver);
-        let model = inventory.model;
-        let estimate = move || {
-            let mut inventory = Inventory::new(model, facts.clone());
-            let expected = inventory.with_expected_exits(|inventory| self.run(inventory))?;
-            // The receiver is dropped only after this thread has ended.
-            sender.send(estimates::outages(&expected)).ok();
-            Ok(expected)
+    ) -> (Self, Inventory<'m>) {
+        let inventory = Inventory::new(model, facts.clone());
+        let drain = self.query.as_drain();
+        let standalone = drain.filter(|drain| drain.client.strategy.is_standalone);
+        let simulation = Self {
+            now: self.now,
+            options: self.options.clone(),
+            query: self.query,
+            order: standalone.map(|drain| node_order::choose(&inventory, drain)),
         };
-
-        let (expected, forecast) = thread::scope(|scope| {
-            let estimator = scope.spawn(estimate);
-            let forecast = self.run(inventory);
-            let expected: Result<Forecast, NotFound> = estimator
-                .join()
-                .unwrap_or_else(|panic| resume_unwind(panic));
-            (expected, forecast)
-        });
-
-        let mut forecast = forecast?;
-        estimates::add_durations(&mut forecast, &expected?);
-        Ok(forecast)
+        (simulation, inventory)
     }
 
     pub(crate) fn adds_nodes(&self) -> bool {

@@ -135,7 +135,7 @@ impl Cause {
             Self::StdinRepeated => {
                 ("standard input or a pipe can be read only once".to_owned(), "specify `-` only once")
             }
-            Self::Nul => ("input contains NUL bytes, so it is binary or corrupt".to_owned(), "export or copy it again"),
+            Self::Nul => ("input contains NUL bytes, so it is binary or corrupt".to_owned(), "export or copy it again; save UTF-16 with a byte order mark"),
             Self::UnsupportedArchive => {
                 ("unsupported archive or compression format".to_owned(), "extract the files first")
             }
