@@ -165,8 +165,7 @@ impl Stage {
             .ok()
             .and_then(|review| Some(review.request?.uid.into_owned()));
         // Most fields of a new pod are skipped without validation.
-        let readable_pod = serde_json::from_slice::<Review<'_, pods::Pod<'_>>>(body)
-            .ok()
+        let readable_pod = Review::<pods::Pod<'_>>::parse_with_object(body)
             .and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();

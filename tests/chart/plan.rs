@@ -25,29 +25,19 @@ fn mode_off_renders_nothing() {
 }
 
 #[test]
-fn values_appear_in_the_configuration_when_enabled() {
-    let on = json!({"mode": "Execute", "executeNodePools": ["on"], "instanceTypes": "types", "interval": "5s"});
-    assert_eq!(render(&on).config()["consolidation"], on);
-}
-
-#[test]
-fn explicit_karpenter_settings_are_rendered_even_if_they_are_karpenters_defaults() {
-    let explicit = json!({"preferences": "Respect", "spotToSpot": false});
-    assert_eq!(render(&explicit).config()["consolidation"], explicit);
-}
-
-#[test]
-fn search_settings_are_rendered_only_if_they_differ_from_the_defaults() {
-    assert_eq!(
-        render(&json!({"search": "Full", "minSavings": 0})).config()["consolidation"],
-        Value::Null
-    );
+fn values_appear_in_the_configuration() {
     for values in [
-        json!({"search": "Prefixes"}),
+        json!({"mode": "Execute", "executeNodePools": ["on"], "instanceTypes": "types", "interval": "5s"}),
+        json!({"mode": "Execute", "steerPods": false, "maxConcurrent": 5}),
+        json!({"preferences": "Respect", "spotToSpot": false}),
+        json!({"search": "Prefixes", "coverage": "NodePool"}),
         json!({"minSavings": 0.05}),
         json!({"minSavings": "5%"}),
     ] {
-        assert_eq!(render(&values).config()["consolidation"], values);
+        let config = render(&values).config();
+        for (key, value) in values.as_object().expect("an object") {
+            assert_eq!(config["consolidation"][key], *value, "{values}");
+        }
     }
 }
 
@@ -111,17 +101,6 @@ fn each_mode_adds_exact_controller_permissions() {
         &with_instance_types[1] - &advise[1],
         grant(NAMESPACE, &["configmaps[types]: list watch"])
     );
-}
-
-#[test]
-fn execution_settings_are_rendered_only_if_they_differ_from_the_defaults() {
-    let config = |values: &Value| render(values).config()["consolidation"].clone();
-    assert_eq!(
-        config(&json!({"mode": "Execute", "steerPods": true, "maxConcurrent": 1})),
-        json!({"mode": "Execute"})
-    );
-    let changed = json!({"mode": "Execute", "steerPods": false, "maxConcurrent": 5});
-    assert_eq!(config(&changed), changed);
 }
 
 #[test]

@@ -473,9 +473,9 @@ fn tokens_are_mounted_only_in_the_charts_pods() {
 fn environment_variables_are_set_once() {
     for_every_case(|case, objects| {
         for (owner, template) in objects.pods() {
-            let entries = template["spec"]["containers"][0]["env"]
-                .as_array()
-                .expect("variables");
+            let Some(entries) = template["spec"]["containers"][0]["env"].as_array() else {
+                continue;
+            };
             let names: BTreeSet<&str> = entries
                 .iter()
                 .filter_map(|entry| entry["name"].as_str())

@@ -202,22 +202,12 @@ fn chart_and_binary_have_the_same_defaults() {
     );
 }
 
-/// Omitting the defaults lets a binary that does not support `consolidation` read the configuration.
 #[test]
-fn default_consolidation_values_are_not_rendered() {
-    assert_eq!(
-        Objects::render(&json!({})).config()["consolidation"],
-        Value::Null
-    );
+fn default_consolidation_values_are_those_of_the_binary() {
     let values = &chart::parse(&chart::read("values.yaml"))[0]["consolidation"];
     let parsed = serde_json::from_value::<Consolidation>(values.clone())
         .expect("the binary accepts the same keys");
     assert_eq!(parsed, Consolidation::default());
-    let one_override = json!({ "consolidation": { "coverage": "NodePool" } });
-    assert_eq!(
-        Objects::render(&one_override).config()["consolidation"],
-        one_override["consolidation"]
-    );
 }
 
 #[test]

@@ -16,8 +16,6 @@ pub mod rollout;
 pub mod selectors;
 mod shutdown;
 mod startup;
-#[cfg(test)]
-mod stored;
 mod template;
 pub mod termination;
 #[cfg(test)]

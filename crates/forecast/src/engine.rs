@@ -1,6 +1,6 @@
 //! The entry point: simulates the cluster as it is, and then with the fixes of its findings.
 
-use std::sync::mpsc;
+use std::sync::mpsc::{self, Sender};
 
 use belay_core::threads;
 use belay_objects::Options;
@@ -10,6 +10,7 @@ use belay_simulate::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;
 
 use crate::changes::{self, Trial};
+use crate::estimates::ExpectedOutages;
 use crate::facts::{ControlPlane, Facts};
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
@@ -66,7 +67,7 @@ pub fn forecast(
     };
     let estimate = || {
         let sender = progress.is_none().then_some(sender);
-        sender.map(|sender| estimates::simulate(&simulation, &model, &facts, &sender))
+        sender.map(|sender| simulate_expected(&simulation, &model, &facts, &sender))
     };
     let ((simulation, mut inventory, forecast), expected) = threads::join(simulate, estimate);
 
@@ -108,6 +109,20 @@ pub fn forecast(
     forecast.warnings.extend(input_warnings);
     add_warnings(&mut forecast, &simulation, &facts, &model);
     Ok(forecast)
+}
+
+/// Returns the forecast from which the estimates come, and sends its outages.
+fn simulate_expected(
+    simulation: &Simulation<'_>,
+    model: &DrainModel,
+    facts: &Facts,
+    sender: &Sender<ExpectedOutages>,
+) -> Result<Forecast, NotFound> {
+    let (simulation, mut inventory) = simulation.prepare(model, facts);
+    let expected = inventory.with_expected_exits(|inventory| simulation.run(inventory))?;
+    // The receiver outlives this call.
+    sender.send(estimates::outages(&expected)).ok();
+    Ok(expected)
 }
 
 /// Adds the warnings about the input and the assumptions, and sorts all warnings.

@@ -4,13 +4,9 @@
 
 use std::cell::LazyCell;
 use std::collections::HashMap;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::Receiver;
 
-use belay_simulate::drain::{DrainModel, NotFound};
-
-use crate::facts::Facts;
 use crate::report::{Estimate, FindingReason, Forecast, Harm, WorkloadId};
-use crate::simulation::Simulation;
 
 /// How long a pod is expected to run after its `preStop` sleep. That is the median of 75 evictions on real kubelets.
 pub(crate) const EXIT_SECONDS: u64 = 3;
@@ -41,22 +37,8 @@ pub(crate) fn awaited(receiver: Receiver<ExpectedOutages>) -> AwaitedOutages {
     LazyCell::new(Box::new(move || receiver.recv().unwrap_or_default()))
 }
 
-/// Returns a forecast with [`Exits::Expected`], and sends its outages.
-pub(crate) fn simulate(
-    simulation: &Simulation<'_>,
-    model: &DrainModel,
-    facts: &Facts,
-    sender: &Sender<ExpectedOutages>,
-) -> Result<Forecast, NotFound> {
-    let (simulation, mut inventory) = simulation.prepare(model, facts);
-    let expected = inventory.with_expected_exits(|inventory| simulation.run(inventory))?;
-    // The receiver outlives this call.
-    sender.send(outages(&expected)).ok();
-    Ok(expected)
-}
-
 /// Returns the outages that end in a forecast with [`Exits::Expected`].
-fn outages(expected: &Forecast) -> ExpectedOutages {
+pub(crate) fn outages(expected: &Forecast) -> ExpectedOutages {
     let mut outages = ExpectedOutages::new();
     for finding in &expected.findings {
         if finding.impact.seconds > 0 && finding.impact.harm != Harm::Endless {

@@ -279,7 +279,7 @@ impl Route {
 
         // The object of the pods endpoint is parsed in the same pass as its review. Other handlers parse their own.
         if matches!(self.endpoint, Endpoint::Pods)
-            && let Ok(review) = serde_json::from_slice::<Review<'_, pods::Pod<'_>>>(body)
+            && let Some(review) = Review::parse_with_object(body)
             && let Some(request) = &review.request
         {
             let answer = pods::answer(&self.handlers, request, body);

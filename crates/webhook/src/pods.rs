@@ -7,6 +7,7 @@
 //! allowed unchanged.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use belay_decide::new_pod::NewPod;
 use belay_decide::node_affinity::{self, AffinityPatch, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
@@ -14,6 +15,7 @@ use belay_decide::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -21,13 +23,14 @@ use super::Handlers;
 use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
 use belay_cluster::cache::index::derive_workload_name;
 use belay_cluster::populate::REPLICA_SETS_WATCH;
+use belay_cluster::project::busy::MIRROR_ANNOTATION;
 use belay_cluster::settings::Settings;
 
 /// The fields of a new pod that the handler reads.
 #[derive(Debug, Deserialize)]
 pub struct Pod<'a> {
-    #[serde(borrow, default)]
-    metadata: Meta<'a>,
+    #[serde(default)]
+    metadata: Meta,
     /// A pod without a spec is not patched.
     #[serde(borrow)]
     spec: Option<Spec<'a>>,
@@ -35,10 +38,9 @@ pub struct Pod<'a> {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Meta<'a> {
+struct Meta {
     labels: Option<Labels>,
-    #[serde(borrow)]
-    annotations: Option<Annotations<'a>>,
+    annotations: Option<BTreeMap<String, IgnoredAny>>,
     owner_references: Option<Vec<Owner>>,
 }
 
@@ -58,12 +60,6 @@ impl Labels {
             _ => None,
         }
     }
-}
-
-#[derive(Debug, Deserialize)]
-struct Annotations<'a> {
-    #[serde(borrow, rename = "kubernetes.io/config.mirror")]
-    mirror: Option<&'a RawValue>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -123,7 +119,7 @@ impl Pod<'_> {
         self.metadata
             .annotations
             .as_ref()
-            .is_some_and(|annotations| annotations.mirror.is_some())
+            .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION))
     }
 
     /// Returns the qualified name of the pod's workload.

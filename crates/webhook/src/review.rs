@@ -102,6 +102,14 @@ impl<'a> Review<'a> {
     }
 }
 
+impl<'a, O: Deserialize<'a>> Review<'a, O> {
+    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
+    pub fn parse_with_object(body: &'a [u8]) -> Option<Self> {
+        // The skipped parts must be valid UTF-8 too.
+        serde_json::from_str(str::from_utf8(body).ok()?).ok()
+    }
+}
+
 impl<'a> Request<'a> {
     /// Parses the request's object. Returns `None` if it is missing or malformed.
     pub(super) fn parse_object<T: Deserialize<'a>>(&self) -> Option<T> {

@@ -102,6 +102,7 @@ data:
       excludedNamespaces: []
       ignoreEvictors: []
       ignoreRestarters: true
+      pinnedPodsLast: true
       doom:
         signalStability: 30s
         softSignals: false
@@ -117,6 +118,20 @@ data:
         surgeReplicas: 1
         readinessDeadlineSeconds: 600
         onFailure: Release
+        maxDetachedPods: 10
+        onBlocked: Release
+        preStopSeconds: 5
+    consolidation:
+      coverage: Cluster
+      deadline: 1m
+      destinations: Cluster
+      groupLabel: ""
+      isolation: None
+      minSavings: 0
+      preferences: Auto
+      search: Full
+      spotToSpot: Auto
+      zoneBudgets: []
     probe:
       enabled: true
       interval: 1m
@@ -653,7 +668,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 06fa83f3223a649d89c66b584b1952e2a565b3d4465e81d2c4f1415d63312ebb
+        checksum/config: ec4217e38c45760c343df5c0f666bc58b4e985e649443661bca44825d7b2cf15
         kubectl.kubernetes.io/default-container: controller
       labels:
         app.kubernetes.io/component: controller
@@ -722,8 +737,6 @@ spec:
             # Used by `belay probe` when it is run in this pod with the pod's permissions.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: "belay"
-            - name: BELAY_WEBHOOK_PODS
-              value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_STANDBY_PODS
               value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_ADMIN_LISTEN
@@ -811,7 +824,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 06fa83f3223a649d89c66b584b1952e2a565b3d4465e81d2c4f1415d63312ebb
+        checksum/config: ec4217e38c45760c343df5c0f666bc58b4e985e649443661bca44825d7b2cf15
         kubectl.kubernetes.io/default-container: webhook
       labels:
         app.kubernetes.io/component: webhook
@@ -820,7 +833,6 @@ spec:
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
         app.kubernetes.io/version: 0.7.0
-        belay.dev/supports-detach: "true"
         helm.sh/chart: belay-0.7.0
     spec:
       serviceAccountName: belay-webhook
@@ -1917,7 +1929,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-f26e6944
+  name: belay-cleanup-76638afd
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1966,6 +1978,7 @@ spec:
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
+            - --as-hook
             - --stop-controller
           env:
             - name: POD_NAMESPACE
@@ -1976,9 +1989,6 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
-            # An environment variable instead of a flag, so that older images ignore it.
-            - name: BELAY_AS_HOOK
-              value: "true"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT
@@ -2000,7 +2010,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-8d04563f
+  name: belay-leftovers-b7d31673
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -2049,6 +2059,7 @@ spec:
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
+            - --as-hook
             - --keep-handovers
           env:
             - name: POD_NAMESPACE
@@ -2059,9 +2070,6 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
-            # An environment variable instead of a flag, so that older images ignore it.
-            - name: BELAY_AS_HOOK
-              value: "true"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT

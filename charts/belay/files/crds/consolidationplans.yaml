@@ -268,7 +268,9 @@ spec:
                         type: string
                       type: array
                     replacement:
-                      description: The first entry of `replacements`. Unset if the command needs no new node.
+                      description: >-
+                        The only replacement of a command that was stored without `replacements`. Belay
+                        reads it, but does not set it.
                       nullable: true
                       properties:
                         nodeClaim:
@@ -494,7 +496,9 @@ spec:
                       type: string
                     type: array
                   replacement:
-                    description: The first entry of `replacements`. Unset if the command needs no new node.
+                    description: >-
+                      The only replacement of a command that was stored without `replacements`. Belay
+                      reads it, but does not set it.
                     nullable: true
                     properties:
                       nodeClaim:

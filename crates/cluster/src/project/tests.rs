@@ -1,3 +1,5 @@
+mod stored;
+
 use serde_json::{Value, json};
 
 use super::rollout::rollout;

@@ -55,11 +55,11 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
         (
             "\0".repeat(100),
-            ": input contains NUL bytes, so it is binary or corrupt; export or copy it again".into(),
+            ": input contains NUL bytes, so it is binary or corrupt; export or copy it again; save UTF-16 with a byte order mark".into(),
         ),
         (
             format!("{LIST}    uid: a\n{}", "\0".repeat(100)),
-            ", line 8: input contains NUL bytes, so it is binary or corrupt; export or copy it again".into(),
+            ", line 8: input contains NUL bytes, so it is binary or corrupt; export or copy it again; save UTF-16 with a byte order mark".into(),
         ),
         (LIST.into(), ", line 3: unexpected end of input in a list item; export or copy it again".into()),
         (

@@ -20,7 +20,7 @@ fn files_select_the_stages_that_use_them() {
     for (files, selected, skipped) in [
         (
             "crates/planner/src/lib.rs",
-            "plan execute karpenter upgrade oracles image doc",
+            "plan execute karpenter oracles image doc",
             "busy faults cost chart book",
         ),
         (
@@ -40,7 +40,7 @@ fn files_select_the_stages_that_use_them() {
         ),
         (
             "crates/manifests/src/lib.rs",
-            "forecast fit upgrade",
+            "forecast fit",
             "busy faults certificates",
         ),
         ("crates/simulate/src/lib.rs", "detach setbacks plan", "book"),
@@ -84,7 +84,7 @@ fn files_select_the_stages_that_use_them() {
         ),
         (
             "tests/suites/karpenter/scene.rs",
-            "karpenter execute upgrade",
+            "karpenter execute",
             "page chart oracles",
         ),
         ("tests/suites/e2e/edges.rs", "e2e", "page plan"),

@@ -366,21 +366,21 @@ fn eviction_autoscaler_opens_its_budget_with_another_replica() {
         Case {
             name: "one replica is not enough",
             objects: with_eviction_autoscaler(|_, budget| {
-                budget["spec"]["minAvailable"] = json!(5)
+                budget["spec"]["minAvailable"] = json!(5);
             }),
             expected: STALLED,
         },
         Case {
             name: "limit grows with the replicas",
             objects: with_eviction_autoscaler(|_, budget| {
-                budget["spec"]["minAvailable"] = json!("100%")
+                budget["spec"]["minAvailable"] = json!("100%");
             }),
             expected: &[BudgetAllowsNone],
         },
         Case {
             name: "budget of a user",
             objects: with_eviction_autoscaler(|_, budget| {
-                budget["metadata"]["annotations"] = json!({})
+                budget["metadata"]["annotations"] = json!({});
             }),
             expected: &[BudgetAllowsNone],
         },
