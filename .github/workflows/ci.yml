@@ -104,6 +104,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          # The upgrade test builds the latest release.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2

@@ -3,6 +3,7 @@
 mod busy;
 mod certs;
 mod cli;
+mod costs;
 mod readme;
 mod reference;
 

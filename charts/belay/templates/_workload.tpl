@@ -161,6 +161,10 @@ livenessProbe:
 {{- $values := index $root.Values .component -}}
 {{- $isWebhook := eq .component "webhook" -}}
 {{- $labels := merge (include "belay.labels" . | fromYaml) $values.podLabels -}}
+{{- if $isWebhook -}}
+{{- /* During an upgrade, the controller of 0.7.0 would detach no pod without this label. Remove it in the next release. */ -}}
+{{- $_ := set $labels "belay.dev/supports-detach" "true" -}}
+{{- end -}}
 {{- $constraints := list -}}
 {{- range $values.topologySpreadConstraints -}}
 {{- $constraints = append $constraints (merge (dict) . (dict "labelSelector" (dict "matchLabels" (include "belay.selectorLabels" $ | fromYaml)))) -}}
@@ -255,11 +259,11 @@ spec:
             # Used by `belay probe` when it is run in this pod with the pod's permissions.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: {{ include "belay.fullname" $root | quote }}
+            {{- if include "belay.standbys" $root | fromJsonArray }}
             {{- $terms := list }}
             {{- range $key, $value := include "belay.selectorLabels" (dict "root" $root "component" "webhook") | fromYaml }}
             {{- $terms = append $terms (printf "%s=%v" $key $value) }}
             {{- end }}
-            {{- if include "belay.standbys" $root | fromJsonArray }}
             - name: BELAY_STANDBY_PODS
               value: {{ join "," $terms | quote }}
             {{- end }}

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use crate::changes::{self, Trial};
 use crate::estimates::ExpectedOutages;
 use crate::facts::{ControlPlane, Facts};
+use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
@@ -57,17 +58,27 @@ pub fn forecast(
         facts.kept_cordons.get_or_insert_with(cordoned);
     }
 
+    let prepare = || {
+        let inventory = Inventory::new(&model, facts.clone());
+        let simulation = Simulation {
+            options: simulation.options.clone(),
+            order: standalone.map(|drain| node_order::choose(&inventory, drain)),
+            ..simulation
+        };
+        (simulation, inventory)
+    };
+
     // The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
     let (sender, receiver) = mpsc::channel();
     let simulate = || {
-        let (simulation, mut inventory) = simulation.prepare(&model, &facts);
+        let (simulation, mut inventory) = prepare();
         inventory.expected_outages = estimates::awaited(receiver);
         let forecast = simulation.run(&inventory);
         (simulation, inventory, forecast)
     };
     let estimate = || {
         let sender = progress.is_none().then_some(sender);
-        sender.map(|sender| simulate_expected(&simulation, &model, &facts, &sender))
+        sender.map(|sender| simulate_expected(prepare(), &sender))
     };
     let ((simulation, mut inventory, forecast), expected) = threads::join(simulate, estimate);
 
@@ -113,12 +124,9 @@ pub fn forecast(
 
 /// Returns the forecast from which the estimates come, and sends its outages.
 fn simulate_expected(
-    simulation: &Simulation<'_>,
-    model: &DrainModel,
-    facts: &Facts,
+    (simulation, mut inventory): (Simulation<'_>, Inventory<'_>),
     sender: &Sender<ExpectedOutages>,
 ) -> Result<Forecast, NotFound> {
-    let (simulation, mut inventory) = simulation.prepare(model, facts);
     let expected = inventory.with_expected_exits(|inventory| simulation.run(inventory))?;
     // The receiver outlives this call.
     sender.send(estimates::outages(&expected)).ok();

@@ -12,7 +12,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
-use crate::facts::{Facts, Storage};
+use crate::facts::Storage;
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
@@ -21,7 +21,7 @@ use crate::report::{
     NodeSchedule,
 };
 use crate::run::{Afterward, DrainTimes, NodeOrder, Run};
-use crate::{node_order, node_pools, rollout};
+use crate::{node_pools, rollout};
 
 /// What all simulations of one forecast share.
 pub(crate) struct Simulation<'a> {
@@ -51,24 +51,6 @@ impl Simulation<'_> {
             Query::Drain(drain) => Ok(forecast_drains(inventory, drain, self.order.as_ref())),
             Query::Outage(outage) => forecast_outages(inventory, outage),
         }
-    }
-
-    /// Returns the inventory of a model, and a simulation with the order in which `belay drain` would visit its nodes.
-    pub(crate) fn prepare<'m>(
-        &self,
-        model: &'m DrainModel,
-        facts: &Facts,
-    ) -> (Self, Inventory<'m>) {
-        let inventory = Inventory::new(model, facts.clone());
-        let drain = self.query.as_drain();
-        let standalone = drain.filter(|drain| drain.client.strategy.is_standalone);
-        let simulation = Self {
-            now: self.now,
-            options: self.options.clone(),
-            query: self.query,
-            order: standalone.map(|drain| node_order::choose(&inventory, drain)),
-        };
-        (simulation, inventory)
     }
 
     pub(crate) fn adds_nodes(&self) -> bool {

@@ -30,6 +30,7 @@ mod pod_targets;
 mod policy;
 pub mod quantity;
 mod quota;
+mod readiness_gate;
 mod related;
 mod related_kind;
 mod replicas;
@@ -96,7 +97,7 @@ pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,
     PodTerm, PreferredNodeTerm, PreferredPodTerm, SpreadConstraint,
 };
-pub use pod_targets::{PodTarget, PodTargets, ReadinessGate, TARGET_HEALTH, TargetGroupBinding};
+pub use pod_targets::{PodTarget, PodTargets, TargetGroupBinding};
 pub use policy::{
     DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject,
     PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
@@ -105,6 +106,7 @@ pub use quantity::{ParseQuantityError, Quantity};
 pub use quota::{
     ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector,
 };
+pub use readiness_gate::{ReadinessGate, TARGET_HEALTH};
 pub use related::RelatedObject;
 pub use related_kind::RelatedKind;
 pub use replicas::{Fingerprint, ReplicaDecoder, ReplicaEncoder};

@@ -229,7 +229,7 @@ pub struct PodSpec {
     /// Only the gate of an AWS load balancer.
     #[serde(
         default,
-        deserialize_with = "crate::pod_targets::target_health_gate",
+        deserialize_with = "crate::readiness_gate::target_health_gate",
         skip_serializing_if = "is_default"
     )]
     pub readiness_gates: Vec<crate::ReadinessGate>,

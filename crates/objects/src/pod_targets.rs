@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::meta::{Meta, identity};
 use crate::{Service, ServiceRef, is_default, or_default};
@@ -14,30 +14,6 @@ const INJECT_GATE: &str = "elbv2.k8s.aws/pod-readiness-gate-inject";
 
 /// EKS Auto Mode has its own controller, which reads only this label.
 const AUTO_MODE_INJECT_GATE: &str = "eks.amazonaws.com/pod-readiness-gate-inject";
-
-/// How the condition type of the gate starts, with both controllers.
-pub const TARGET_HEALTH: &str = "target-health";
-
-/// One of a pod's `readinessGates`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ReadinessGate {
-    #[serde(default, deserialize_with = "or_default")]
-    pub condition_type: String,
-}
-
-/// Reads only whether a load balancer has a gate. The rest of its type is the name of a binding.
-pub(crate) fn target_health_gate<'de, D: Deserializer<'de>>(
-    from: D,
-) -> Result<Vec<ReadinessGate>, D::Error> {
-    let mut gates: Vec<ReadinessGate> = or_default(from)?;
-    gates.retain(|gate| gate.condition_type.starts_with(TARGET_HEALTH));
-    gates.truncate(1);
-    for gate in &mut gates {
-        gate.condition_type.truncate(TARGET_HEALTH.len());
-    }
-    Ok(gates)
-}
 
 /// Connects a Service to a target group. The controller creates one for each backend of an ALB or NLB.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,9 @@
 //! On a terminal, long lines are wrapped, and a table's last column moves to separate lines if it does not fit.
 //! Otherwise each row is one line, for grep. Widths are counted in characters, which equals columns for Kubernetes names.
 
-use anstyle::{AnsiColor, Style};
 use std::borrow::Cow;
+
+use anstyle::{AnsiColor, Style};
 
 /// The width at which titles, paragraphs and bullets are wrapped, unless the terminal is narrower.
 pub const TEXT_WIDTH: usize = 100;

@@ -10,12 +10,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use belay_decide::new_pod::NewPod;
-use belay_decide::node_affinity::{self, AffinityPatch, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::node_affinity::{self, AffinityPatch};
 use belay_decide::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -29,8 +28,8 @@ use belay_cluster::settings::Settings;
 /// The fields of a new pod that the handler reads.
 #[derive(Debug, Deserialize)]
 pub struct Pod<'a> {
-    #[serde(default)]
-    metadata: Meta,
+    #[serde(borrow, default)]
+    metadata: Meta<'a>,
     /// A pod without a spec is not patched.
     #[serde(borrow)]
     spec: Option<Spec<'a>>,
@@ -38,28 +37,11 @@ pub struct Pod<'a> {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Meta {
-    labels: Option<Labels>,
-    annotations: Option<BTreeMap<String, IgnoredAny>>,
+struct Meta<'a> {
+    labels: Option<BTreeMap<String, String>>,
+    #[serde(borrow)]
+    annotations: Option<BTreeMap<String, &'a RawValue>>,
     owner_references: Option<Vec<Owner>>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Labels {
-    #[serde(rename = "pod-template-hash")]
-    template_hash: Option<String>,
-    #[serde(rename = "rollouts-pod-template-hash")]
-    rollout_hash: Option<String>,
-}
-
-impl Labels {
-    fn get(&self, key: &str) -> Option<&str> {
-        match key {
-            TEMPLATE_HASH_LABEL => self.template_hash.as_deref(),
-            ROLLOUT_HASH_LABEL => self.rollout_hash.as_deref(),
-            _ => None,
-        }
-    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -127,7 +109,7 @@ impl Pod<'_> {
         let mut owners = self.metadata.owner_references.iter().flatten();
         let replica_set =
             owners.find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
-        let label = |key: &str| self.metadata.labels.as_ref()?.get(key);
+        let label = |key: &str| self.metadata.labels.as_ref()?.get(key).map(String::as_str);
         derive_workload_name(&replica_set.name, label)
     }
 }

@@ -106,7 +106,7 @@ struct ControllerFactory<'a> {
 }
 
 impl ControllerFactory<'_> {
-    /// Creates the controller that runs handovers. `webhook_selector` is the label selector of the webhook pods.
+    /// Creates the controller that runs handovers.
     fn handover(&self) -> handover::Controller {
         let namespace = &self.options.namespace;
         let cost_exclusions = CostExclusions::new(

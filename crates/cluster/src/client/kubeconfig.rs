@@ -152,7 +152,8 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 
 /// Parses one kubeconfig, and resolves its relative paths against `dir`.
 pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
-    let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
+    let text =
+        decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16 with a byte order mark")?;
     let mut config = Kubeconfig::from_yaml(&text).or_else(|error| {
         let document = read_leniently(&text).ok_or_else(|| describe_without_content(error))?;
         serde_path_to_error::deserialize(document).map_err(|error| describe_field(&error))
@@ -265,7 +266,8 @@ fn check_file(field: &str, file: Option<&str>) -> Result<(), ClientError> {
 /// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes, and removes the byte order mark.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
-    (!is_malformed).then(|| text.into_owned())
+    let is_text = !is_malformed && !text.contains('\0');
+    is_text.then(|| text.into_owned())
 }
 
 /// Unsets empty fields, resolves paths, and joins the lines of base64 data.

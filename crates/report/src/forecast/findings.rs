@@ -278,16 +278,21 @@ fn group_entry<'a>(group: Group<'a>, members: &[&'a Finding]) -> Option<Entry<'a
 fn group_title(reason: FindingReason, findings: &[&Finding], max: usize) -> String {
     let likely = findings.iter().map(|finding| finding.outage().likely());
     let limits = findings.iter().map(|finding| finding.impact.seconds);
-    let longest = match limits.max() {
-        None | Some(0) => String::new(),
-        Some(limit) => {
-            let expected = likely.max();
-            format!(" (longest: {})", Estimate { expected, limit })
-        }
+    let has_certain = findings.iter().any(|finding| finding.certain);
+    let mut notes = Vec::new();
+    if let Some(limit @ 1..) = limits.max() {
+        let expected = likely.max();
+        notes.push(format!("longest: {}", Estimate { expected, limit }));
+    }
+    if !has_certain {
+        notes.push("uncertain".to_owned());
+    }
+    let notes = if notes.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", notes.join(", "))
     };
 
-    let has_certain = findings.iter().any(|finding| finding.certain);
-    let doubt = if has_certain { "" } else { " (uncertain)" };
     let names = findings.iter().map(|finding| {
         let note = match (finding.impact.harm, finding.certain) {
             (Harm::Endless, true) => " (does not recover)",
@@ -297,7 +302,7 @@ fn group_title(reason: FindingReason, findings: &[&Finding], max: usize) -> Stri
         };
         format!("{}{note}", finding.workload.path())
     });
-    format!("{reason:?}{longest}{doubt}: {}", list_at_most(names, max))
+    format!("{reason:?}{notes}: {}", list_at_most(names, max))
 }
 
 fn title(severity: Severity, has_default_policy: bool) -> &'static str {

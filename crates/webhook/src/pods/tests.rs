@@ -1,3 +1,4 @@
+use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use serde_json::json;
 
 use super::*;

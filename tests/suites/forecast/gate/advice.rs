@@ -193,7 +193,7 @@ fn summary_names_a_quorum_and_lists_an_injector_and_a_load_balancer_first() {
         );
     let text = dump.run(&belay_binary().unwrap(), "--all").unwrap();
     for part in [
-        "apps/injector (uncertain), apps/ingress (uncertain), apps/a",
+        "uncertain): apps/injector, apps/ingress, apps/a",
         "QuorumLost: StatefulSet/apps/etcd",
     ] {
         assert!(text.contains(part), "{text}");
