@@ -833,6 +833,7 @@ spec:
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
         app.kubernetes.io/version: 0.7.0
+        belay.dev/supports-detach: "true"
         helm.sh/chart: belay-0.7.0
     spec:
       serviceAccountName: belay-webhook
