@@ -467,7 +467,7 @@ impl Scene {
                     self.named(&pod.name).hold_mark = None;
                 }
                 Action::EvictPod { pod, .. } | Action::EvictReplacement { pod, .. } => {
-                    self.named(&pod.name).terminating = true
+                    self.named(&pod.name).terminating = true;
                 }
                 Action::Event(_) => {}
                 other => others.push(other),

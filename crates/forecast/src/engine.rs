@@ -1,6 +1,6 @@
 //! The entry point: simulates the cluster as it is, and then with the fixes of its findings.
 
-use std::sync::mpsc::{self, Sender};
+use std::sync::mpsc;
 
 use belay_core::threads;
 use belay_objects::Options;
@@ -10,7 +10,7 @@ use belay_simulate::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;
 
 use crate::changes::{self, Trial};
-use crate::estimates::ExpectedOutages;
+use crate::estimates::{Exits, Timing};
 use crate::facts::{ControlPlane, Facts};
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
@@ -43,7 +43,7 @@ pub fn forecast(
     let needs_objects = progress.is_none() && changes::can_create_pods(&facts, query);
     let objects = needs_objects.then(|| builder.clone());
 
-    let simulation = Simulation {
+    let mut simulation = Simulation {
         now,
         options,
         query,
@@ -58,34 +58,15 @@ pub fn forecast(
         facts.kept_cordons.get_or_insert_with(cordoned);
     }
 
-    let prepare = || {
-        let inventory = Inventory::new(&model, facts.clone());
-        let simulation = Simulation {
-            options: simulation.options.clone(),
-            order: standalone.map(|drain| node_order::choose(&inventory, drain)),
-            ..simulation
-        };
-        (simulation, inventory)
+    let inventory = Inventory::new(&model, facts.clone());
+    simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
+    let (mut forecast, timing) = match progress {
+        Some(_) => {
+            let timing = Timing::new(Exits::Latest);
+            (simulation.run(&inventory, &timing)?, timing)
+        }
+        None => run_with_estimates(&simulation, &inventory)?,
     };
-
-    // The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
-    let (sender, receiver) = mpsc::channel();
-    let simulate = || {
-        let (simulation, mut inventory) = prepare();
-        inventory.expected_outages = estimates::awaited(receiver);
-        let forecast = simulation.run(&inventory);
-        (simulation, inventory, forecast)
-    };
-    let estimate = || {
-        let sender = progress.is_none().then_some(sender);
-        sender.map(|sender| simulate_expected(prepare(), &sender))
-    };
-    let ((simulation, mut inventory, forecast), expected) = threads::join(simulate, estimate);
-
-    let mut forecast = forecast?;
-    if let Some(expected) = expected.transpose()? {
-        estimates::add_durations(&mut forecast, &expected);
-    }
     forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);
     // A run in progress needs only its next node, and neither fixes nor warnings about the input.
@@ -97,7 +78,7 @@ pub fn forecast(
         && drain.tries_faster
         && let Some(order) = &simulation.order
     {
-        forecast.schedule.faster = node_order::faster(&mut inventory, drain, order, &forecast);
+        forecast.schedule.faster = node_order::faster(&inventory, &timing, drain, order, &forecast);
     }
     dependents::add(&facts, &inventory, &mut forecast);
 
@@ -122,15 +103,26 @@ pub fn forecast(
     Ok(forecast)
 }
 
-/// Returns the forecast from which the estimates come, and sends its outages.
-fn simulate_expected(
-    (simulation, mut inventory): (Simulation<'_>, Inventory<'_>),
-    sender: &Sender<ExpectedOutages>,
-) -> Result<Forecast, NotFound> {
-    let expected = inventory.with_expected_exits(|inventory| simulation.run(inventory))?;
-    // The receiver outlives this call.
-    sender.send(estimates::outages(&expected)).ok();
-    Ok(expected)
+/// Returns a forecast in which each duration has an estimate, and its timing.
+///
+/// The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
+fn run_with_estimates(
+    simulation: &Simulation<'_>,
+    inventory: &Inventory<'_>,
+) -> Result<(Forecast, Timing), NotFound> {
+    let (sender, receiver) = mpsc::channel();
+    let estimate = move || -> Result<Forecast, NotFound> {
+        let expected = simulation.run(inventory, &Timing::new(Exits::Expected))?;
+        // The receiver outlives this thread.
+        sender.send(estimates::outages(&expected)).ok();
+        Ok(expected)
+    };
+
+    let timing = Timing::with_estimates(receiver);
+    let (forecast, expected) = threads::join(|| simulation.run(inventory, &timing), estimate);
+    let mut forecast = forecast?;
+    estimates::add_durations(&mut forecast, &expected?);
+    Ok((forecast, timing))
 }
 
 /// Adds the warnings about the input and the assumptions, and sorts all warnings.

@@ -29,12 +29,28 @@ pub(crate) struct ExpectedOutage {
 
 pub(crate) type ExpectedOutages = HashMap<(WorkloadId, FindingReason), ExpectedOutage>;
 
-/// The outages of a simulation that may still be running.
-pub(crate) type AwaitedOutages = LazyCell<ExpectedOutages, Box<dyn FnOnce() -> ExpectedOutages>>;
+/// What differs between the two simulations of one inventory.
+pub(crate) struct Timing {
+    pub(crate) exits: Exits,
+    /// Empty if the forecast needs no estimates. The first use can wait for the other simulation.
+    pub(crate) expected_outages: LazyCell<ExpectedOutages, Box<dyn FnOnce() -> ExpectedOutages>>,
+}
 
-/// Returns outages that are received on their first use. If the sender is gone, there are none.
-pub(crate) fn awaited(receiver: Receiver<ExpectedOutages>) -> AwaitedOutages {
-    LazyCell::new(Box::new(move || receiver.recv().unwrap_or_default()))
+impl Timing {
+    pub(crate) fn new(exits: Exits) -> Self {
+        Self {
+            exits,
+            expected_outages: LazyCell::new(Box::new(ExpectedOutages::new)),
+        }
+    }
+
+    /// Returns [`Exits::Latest`], with the outages that `receiver` gets. If its sender is gone, there are none.
+    pub(crate) fn with_estimates(receiver: Receiver<ExpectedOutages>) -> Self {
+        Self {
+            exits: Exits::Latest,
+            expected_outages: LazyCell::new(Box::new(move || receiver.recv().unwrap_or_default())),
+        }
+    }
 }
 
 /// Returns the outages that end in a forecast with [`Exits::Expected`].

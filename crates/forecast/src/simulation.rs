@@ -12,6 +12,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
+use crate::estimates::Timing;
 use crate::facts::Storage;
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
@@ -46,10 +47,19 @@ impl Simulation<'_> {
     }
 
     /// Returns a forecast whose findings are in any order, and have only advice as their fixes.
-    pub(crate) fn run(&self, inventory: &Inventory<'_>) -> Result<Forecast, NotFound> {
+    pub(crate) fn run(
+        &self,
+        inventory: &Inventory<'_>,
+        timing: &Timing,
+    ) -> Result<Forecast, NotFound> {
         match self.query {
-            Query::Drain(drain) => Ok(forecast_drains(inventory, drain, self.order.as_ref())),
-            Query::Outage(outage) => forecast_outages(inventory, outage),
+            Query::Drain(drain) => Ok(forecast_drains(
+                inventory,
+                timing,
+                drain,
+                self.order.as_ref(),
+            )),
+            Query::Outage(outage) => forecast_outages(inventory, timing, outage),
         }
     }
 
@@ -81,6 +91,7 @@ pub(crate) fn targets(query: &Query) -> Targets<'_> {
 /// Simulates the drains. `order` is set if the client is `belay drain`.
 pub(crate) fn forecast_drains(
     inventory: &Inventory<'_>,
+    timing: &Timing,
     drain: &Drain,
     order: Option<&NodeOrder>,
 ) -> Forecast {
@@ -89,7 +100,7 @@ pub(crate) fn forecast_drains(
     let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
     let afterward = after_drain(drain, &client);
 
-    let mut run = Run::new(inventory, drain.scale_up);
+    let mut run = Run::new(inventory, timing, drain.scale_up);
     if drain.skips_stuck_pods {
         run.skip_stuck_pods();
     }
@@ -106,6 +117,7 @@ pub(crate) fn forecast_drains(
     let guarantees = Guarantees {
         inventory,
         client: &client,
+        exits: timing.exits,
     };
     if !are_named {
         guarantees.report(&mut run.findings);
@@ -284,9 +296,13 @@ fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
     Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
 }
 
-fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Forecast, NotFound> {
+fn forecast_outages(
+    inventory: &Inventory<'_>,
+    timing: &Timing,
+    outage: &Outage,
+) -> Result<Forecast, NotFound> {
     let model = inventory.model;
-    let mut run = Run::new(inventory, outage.scale_up);
+    let mut run = Run::new(inventory, timing, outage.scale_up);
     let mut warnings = Vec::new();
 
     if !outage.names.is_empty() {
