@@ -23,7 +23,6 @@ pub mod quorum;
 pub mod scale_down;
 pub mod shell;
 pub mod taints;
-pub mod threads;
 pub mod wording;
 pub mod workload;
 

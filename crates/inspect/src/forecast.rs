@@ -36,7 +36,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::PodPhase;
 use belay_core::duration::{grace_period, saturating_seconds};
-use belay_core::threads;
 use belay_decide::policy::evictor_matches;
 use belay_forecast::{EvictionClient, Facts, LoadBalancers, PodFacts};
 use belay_objects::autoscaler_flags::karpenter_minor;
@@ -82,24 +81,11 @@ impl ForecastInput {
         at: Option<Timestamp>,
     ) -> anyhow::Result<Self> {
         let related = std::mem::take(&mut cluster.related);
-        let collect_facts = || {
-            let mut builder = FactsBuilder::new(&related, installation, client);
-            let result = cluster.inspect_objects(&mut |object| builder.add_object(object));
-            result.map(|()| builder)
-        };
-        let fill_model = || {
-            Input::with_related(
-                Builder::for_evictions(),
-                cluster.clone(),
-                &related,
-                &mut |_| {},
-            )
-        };
-        let (builder, input) = threads::join(collect_facts, fill_model);
-        drop(cluster);
-
-        let mut builder = builder?;
-        let mut input = input?;
+        let mut builder = FactsBuilder::new(&related, installation, client);
+        let mut input =
+            Input::with_related(Builder::for_evictions(), cluster, &related, &mut |object| {
+                builder.add_object(object);
+            })?;
         builder.amend_model(&mut input.builder);
 
         let header = input.info.header.as_ref();
@@ -121,7 +107,7 @@ impl ForecastInput {
     }
 }
 
-/// Collects facts from one object at a time, so that no pod object is retained.
+/// Collects facts from objects as they are passed to the scheduling model, so that no pod object is retained.
 struct FactsBuilder<'a> {
     related: &'a Related,
     installation: Installation,

@@ -385,14 +385,6 @@ impl Cluster {
         self.visit_objects(&mut |object| on_object(object.into_owned()))
     }
 
-    /// Like [`Cluster::for_each_object`], but keeps the objects.
-    ///
-    /// # Errors
-    /// Fails only if Belay has a bug.
-    pub fn inspect_objects(&self, inspect: &mut dyn FnMut(&Object)) -> Result<(), Cause> {
-        self.objects.inspect(inspect)
-    }
-
     /// Like [`Cluster::for_each_object`], but only lends the pods, which avoids a copy of each.
     ///
     /// # Errors

@@ -377,15 +377,6 @@ impl Store {
             .collect()
     }
 
-    /// Deserializes the objects one at a time.
-    pub(super) fn inspect(&self, inspect: &mut dyn FnMut(&Object)) -> Result<(), Cause> {
-        let mut replicas = ReplicaDecoder::default();
-        for entry in &self.entries {
-            inspect(&*entry.object(&mut replicas)?);
-        }
-        Ok(())
-    }
-
     /// Deserializes the objects one at a time, and frees each entry after its visit.
     pub(super) fn visit(self, visit: &mut dyn FnMut(Cow<'_, Object>)) -> Result<(), Cause> {
         let mut replicas = ReplicaDecoder::default();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use belay_simulate::drain::{Admission, DrainState, PodIndex};
 
 use super::{Description, Findings, Occurrences, SHORTAGES};
-use crate::estimates::{ExpectedOutage, Timing};
+use crate::estimates::ExpectedOutage;
 use crate::facts::OnlyCopy;
 use crate::facts::{Storage, Workload};
 use crate::inventory::Inventory;
@@ -18,7 +18,6 @@ impl Findings {
     pub(crate) fn finish(
         mut self,
         inventory: &Inventory<'_>,
-        timing: &Timing,
         state: &DrainState<'_>,
         outage: Option<OutageScope>,
     ) -> Vec<Finding> {
@@ -27,7 +26,6 @@ impl Findings {
             let draft = FindingDraft {
                 findings: &self,
                 inventory,
-                timing,
                 outage,
                 index,
                 reason,
@@ -45,7 +43,6 @@ impl Findings {
 struct FindingDraft<'a> {
     findings: &'a Findings,
     inventory: &'a Inventory<'a>,
-    timing: &'a Timing,
     /// `None` for drains.
     outage: Option<OutageScope>,
     /// The index of the workload.
@@ -179,7 +176,7 @@ impl FindingDraft<'_> {
 
     fn expected(&self) -> Option<&ExpectedOutage> {
         let key = (self.workload().id(), self.reason);
-        self.timing.expected_outages.get(&key)
+        self.inventory.expected_outages.get(&key)
     }
 
     /// Returns `None` if an outage does not end.

@@ -16,8 +16,7 @@ use crate::{fixes, messages};
 impl Run<'_> {
     /// Returns how long the pod takes to exit if it is removed now, and no client interferes.
     pub(super) fn stop_seconds(&self, pod: PodIndex) -> u64 {
-        self.inventory
-            .stop_seconds(pod, self.role(pod), self.timing.exits)
+        self.inventory.stop_seconds(pod, self.role(pod))
     }
 
     /// Like [`Self::stop_seconds`], but at most the time for which the client waits.

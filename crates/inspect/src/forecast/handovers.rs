@@ -11,7 +11,6 @@ use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{self, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
-use belay_core::threads;
 use belay_decide::answer::{Allowed, Answer};
 use belay_decide::handover::{detach, method, standalone};
 use belay_decide::hold;
@@ -76,77 +75,6 @@ struct PodState {
     is_scheduled: bool,
     /// Set for a single replica, which is not held if a pod on another node already replaces it.
     node: Option<String>,
-}
-
-/// What the decisions about all workloads share.
-struct Predictor<'a> {
-    handovers: &'a Handovers,
-    installation: &'a Installation,
-    with_default_policy: Option<&'a Installation>,
-    claims: &'a Claims,
-    now: Timestamp,
-}
-
-impl Predictor<'_> {
-    /// Returns the groups of pods that the webhook would hold. Records the possible handovers of the other workloads.
-    fn decide_each<'g>(
-        &self,
-        workloads: &mut [(&mut Workload, &'g [PodGroup])],
-    ) -> Vec<(&'g PodGroup, HandoverFacts)> {
-        let installation = self.installation;
-        let mut held = Vec::new();
-        for (workload, groups) in workloads {
-            let Some((key, deployment)) = self.handovers.find(workload) else {
-                continue;
-            };
-            let index = self
-                .handovers
-                .index(key, deployment, groups, installation, self.claims);
-
-            let held_before = held.len();
-            if installation.is_present() {
-                for group in *groups {
-                    let handover = predict_handover(&index, installation, &group.sample, self.now);
-                    held.extend(handover.map(|handover| (group, handover)));
-                }
-            }
-            if held.len() == held_before {
-                self.suggest(workload, deployment, groups, &index);
-            }
-        }
-        held
-    }
-
-    /// Records the handovers that the default policy, an opt-in and `belay drain` would provide.
-    fn suggest(
-        &self,
-        workload: &mut Workload,
-        deployment: &DeploymentView,
-        groups: &[PodGroup],
-        index: &Index,
-    ) {
-        let predict = |installation| uninterrupted_handover(index, installation, groups, self.now);
-        workload.default_policy = self.with_default_policy.and_then(predict);
-
-        // If Belay is not installed, the workload's own settings may already enable a handover.
-        let as_configured = if self.installation.is_present() {
-            None
-        } else {
-            predict(self.installation)
-        };
-        if as_configured.is_none() && !may_suggest_opt_in(deployment) {
-            return;
-        }
-
-        IndexSink(index.clone()).apply(opted_in(deployment));
-        let after_opt_in = predict(self.installation);
-
-        workload.has_opted_in = as_configured.is_some();
-        workload.opt_in = as_configured.or(after_opt_in);
-        workload.standalone = after_opt_in
-            .filter(|handover| handover.mode == Mode::Detach)
-            .map(|handover| check_standalone_spec(deployment, handover));
-    }
 }
 
 /// Returns the key of a Deployment or Rollout.
@@ -285,31 +213,52 @@ impl Handovers {
         }
 
         let with_default_policy = installation.with_default_policy();
-        let predictor = Predictor {
-            handovers: self,
-            installation,
-            with_default_policy: with_default_policy.as_ref(),
-            claims,
-            now,
-        };
+        for (position, groups) in &self.groups {
+            let Some(workload) = facts.workloads.get_mut(position.0) else {
+                continue;
+            };
+            let Some((key, deployment)) = self.find(workload) else {
+                continue;
+            };
+            let index = self.index(key, deployment, groups, installation, claims);
 
-        let mut workloads: Vec<(&mut Workload, &[PodGroup])> = Vec::new();
-        for (position, workload) in facts.workloads.iter_mut().enumerate() {
-            if let Some(groups) = self.groups.get(&WorkloadIndex(position)) {
-                workloads.push((workload, groups));
+            let mut is_held = false;
+            if installation.is_present() {
+                for group in groups {
+                    let handover = predict_handover(&index, installation, &group.sample, now);
+                    is_held |= handover.is_some();
+                    for member in &group.positions {
+                        facts.pods[member.0].handover = handover;
+                    }
+                }
             }
-        }
-        let middle = workloads.len() / 2;
-        let (first_half, second_half) = workloads.split_at_mut(middle);
-        let (held, also_held) = threads::join(
-            || predictor.decide_each(first_half),
-            || predictor.decide_each(second_half),
-        );
 
-        for (group, handover) in held.into_iter().chain(also_held) {
-            for member in &group.positions {
-                facts.pods[member.0].handover = Some(handover);
+            if is_held {
+                continue;
             }
+
+            if let Some(installation) = &with_default_policy {
+                workload.default_policy = uninterrupted_handover(&index, installation, groups, now);
+            }
+
+            // If Belay is not installed, the workload's own settings may already enable a handover.
+            let as_configured = if installation.is_present() {
+                None
+            } else {
+                uninterrupted_handover(&index, installation, groups, now)
+            };
+            if as_configured.is_none() && !may_suggest_opt_in(deployment) {
+                continue;
+            }
+
+            IndexSink(index.clone()).apply(opted_in(deployment));
+            let after_opt_in = uninterrupted_handover(&index, installation, groups, now);
+
+            workload.has_opted_in = as_configured.is_some();
+            workload.opt_in = as_configured.or(after_opt_in);
+            workload.standalone = after_opt_in
+                .filter(|handover| handover.mode == Mode::Detach)
+                .map(|handover| check_standalone_spec(deployment, handover));
         }
     }
 
