@@ -87,12 +87,14 @@ fn holds_complete_after_an_upgrade_from_the_latest_release() {
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
-        ns.evict("worker", HELD_AS_BUSY).await?;
+        wait_for_hints(ns, "worker", WORKING, &[]).await?;
         let mut handovers = Vec::new();
         for method in METHODS {
             let own = cluster.namespace(&method.to_lowercase()).await?;
             handovers.push(Handover::start(own, method).await?);
         }
+        // The webhook has seen the pods of the handovers, so its watch has also passed the worker's readiness.
+        ns.evict("worker", HELD_AS_BUSY).await?;
 
         let upgrade = [
             "upgrade",
