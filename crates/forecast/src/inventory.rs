@@ -484,7 +484,12 @@ impl<'a> Inventory<'a> {
 
     /// Returns `NAMESPACE/NAME`.
     pub(crate) fn pod_name(&self, pod: PodIndex) -> String {
-        format!("{}/{}", self.workload_of(pod).namespace, self.pod(pod).name)
+        [&*self.workload_of(pod).namespace, &self.pod(pod).name].join("/")
+    }
+
+    /// Returns whether only the durations of the current simulation are used.
+    pub(crate) fn is_for_estimates(&self) -> bool {
+        self.exits == Exits::Expected
     }
 
     /// Runs a simulation with [`Exits::Expected`].

@@ -232,30 +232,18 @@ impl<'a> Run<'a> {
         nodes: &[NodeIndex],
     ) -> Vec<PodIndex> {
         let inventory = self.inventory;
-        let mut named: Vec<(String, PodIndex)> = nodes
+        let mut pods: Vec<PodIndex> = nodes
             .iter()
             .flat_map(|node| self.state.pods_on(*node))
             .filter(|pod| inventory.is_evictable(*pod))
-            .map(|pod| (inventory.pod_name(pod), pod))
             .collect();
-        named.sort_unstable();
-        let pods = named.iter().map(|(_, pod)| *pod).collect();
+        pods.sort_by_cached_key(|pod| inventory.pod_name(*pod));
 
-        let entry = self.nodes.len();
-        let mut rows = Vec::with_capacity(named.len());
-        for (index, (pod_name, pod)) in named.into_iter().enumerate() {
-            self.replica_mut(pod).row = Some(Row { entry, index });
-            rows.push(PodForecast {
-                pod: pod_name,
-                workload: inventory.workload_of(pod).id(),
-                outcome: PodOutcome::Moved,
-                to: None,
-                reason: None,
-                evicted_seconds: None,
-                ready_seconds: None,
-            });
-        }
-
+        let rows = if inventory.is_for_estimates() {
+            Vec::new()
+        } else {
+            self.new_rows(&pods)
+        };
         self.nodes.push(NodeForecast {
             name,
             result,
@@ -265,6 +253,25 @@ impl<'a> Run<'a> {
             pods: rows,
         });
         pods
+    }
+
+    /// Returns the rows of the next entry, and links each pod to its row.
+    fn new_rows(&mut self, pods: &[PodIndex]) -> Vec<PodForecast> {
+        let entry = self.nodes.len();
+        let mut rows = Vec::with_capacity(pods.len());
+        for (index, &pod) in pods.iter().enumerate() {
+            self.replica_mut(pod).row = Some(Row { entry, index });
+            rows.push(PodForecast {
+                pod: self.inventory.pod_name(pod),
+                workload: self.inventory.workload_of(pod).id(),
+                outcome: PodOutcome::Moved,
+                to: None,
+                reason: None,
+                evicted_seconds: None,
+                ready_seconds: None,
+            });
+        }
+        rows
     }
 
     /// Changes a row, if there is one. `change` also receives the seconds since the start of the row's drain.

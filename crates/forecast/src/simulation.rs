@@ -125,7 +125,7 @@ pub(crate) fn forecast_drains(
         guarantees.report(&mut run.findings);
     }
     // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
-    let guaranteed_pods = if is_standalone {
+    let guaranteed_pods = if is_standalone || inventory.is_for_estimates() {
         BTreeMap::new()
     } else {
         guarantees.by_workload()

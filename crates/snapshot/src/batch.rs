@@ -1,4 +1,4 @@
-//! Decodes list items in parallel. Their text is buffered while the list is read, and decoded when the batch is full.
+//! Decodes objects in parallel. Their text is buffered while the input is split, and decoded when the batch is full.
 
 use std::num::NonZero;
 use std::panic::resume_unwind;

@@ -3,6 +3,7 @@
 mod block;
 mod collector;
 mod flow;
+mod json_lines;
 
 use memchr::memmem;
 
@@ -45,6 +46,8 @@ fn has_only_separators(text: &[u8]) -> bool {
 /// Reads all documents in `text`. After an error that the collector skips, continues with the next document.
 fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
     loop {
+        json_lines::read(text, collector)?;
+
         let section = next_section(text, collector);
         let first_line = text.line();
         let consumed = text.consumed();

@@ -1,9 +1,8 @@
 //! Decides when a deleted pod is gone, and reports the pods that never terminate.
 
-use std::collections::HashSet;
-
 use belay_decide::evictors::StuckPods;
 use belay_simulate::drain::{NodeIndex, PodIndex};
+use foldhash::HashSet;
 
 use super::Run;
 use super::health::Cause;

@@ -1,7 +1,5 @@
 //! Collects the controllers of pods: their replica counts, and the owners of ReplicaSets.
 
-use std::collections::HashMap;
-
 use belay_cluster::project::autoscaler::from_scaled_object;
 use belay_core::annotations::ACCEPT_FINDINGS;
 use belay_core::managers::Manager;
@@ -9,6 +7,7 @@ use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_forecast::{Autoscaler, WorkloadKind};
 use belay_objects::{LabelSelector, RelatedKind, ReplicaSetOwners, Scaler, Workload, WorkloadRef};
 use belay_snapshot::Related;
+use foldhash::HashMap;
 
 /// Identifies a controller. For a pod without a controller, the kind is empty.
 #[derive(Clone, PartialEq, Eq, Hash)]

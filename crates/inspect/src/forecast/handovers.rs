@@ -1,7 +1,8 @@
 //! Runs the webhook's decision for the pods of Deployments and Rollouts: which are held, and which would be after an
 //! opt-in. Each workload gets a small [`Index`] that is dropped afterwards.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use belay_cluster::cache::index::{
     AutoscalerSink, Index, IndexSink, Policy, PolicyTarget, WorkloadKey,
@@ -19,6 +20,7 @@ use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy
 use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
 use belay_snapshot::{Related, RelatedKind};
+use foldhash::HashMap;
 use jiff::Timestamp;
 
 use super::claims::Claims;
@@ -52,7 +54,12 @@ pub(super) struct Handovers {
     /// The policies by their target. The name is empty for a policy with a selector.
     policies: HashMap<Key, Vec<Policy>>,
     /// The pods to decide.
-    groups: BTreeMap<WorkloadIndex, Vec<PodGroup>>,
+    pods: BTreeMap<WorkloadIndex, WorkloadPods>,
+}
+
+struct WorkloadPods {
+    has_one_replica: bool,
+    groups: Vec<PodGroup>,
 }
 
 /// The pods of a workload that get the same decision. A decision reads all pods in the index, so one decision per pod
@@ -160,12 +167,9 @@ impl Handovers {
         facts: &PodFacts,
         workload: &Workload,
     ) {
-        let Some(deployment) = key_of(workload).and_then(|key| self.workloads.get_mut(&key)) else {
+        let Some(pods) = self.pods_of(WorkloadIndex(facts.workload), workload) else {
             return;
         };
-        // A snapshot of 0.6.0 or 0.7.0 shows a data store only in its pods.
-        deployment.template.is_data_store |= workload.keeps_data;
-
         let Some(set) = pod.metadata.controller() else {
             return;
         };
@@ -180,22 +184,34 @@ impl Handovers {
             is_ready: facts.is_ready,
             is_terminating: facts.is_terminating,
             is_scheduled: !pod.spec.node_name.is_empty(),
-            node: (deployment.replicas == 1).then(|| pod.spec.node_name.clone()),
+            node: pods.has_one_replica.then(|| pod.spec.node_name.clone()),
         };
 
-        let groups = self
-            .groups
-            .entry(WorkloadIndex(facts.workload))
-            .or_default();
-        if let Some(group) = groups.iter_mut().find(|group| group.state == state) {
+        if let Some(group) = pods.groups.iter_mut().find(|group| group.state == state) {
             group.positions.push(position);
         } else {
-            groups.push(PodGroup {
+            pods.groups.push(PodGroup {
                 state,
                 sample: project::pod(&PodSubset::from(pod), false),
                 positions: vec![position],
             });
         }
+    }
+
+    /// Returns the pods that were added for a workload, or `None` if it is not a Deployment or Rollout of the input.
+    fn pods_of(&mut self, index: WorkloadIndex, workload: &Workload) -> Option<&mut WorkloadPods> {
+        let vacant = match self.pods.entry(index) {
+            Entry::Occupied(entry) => return Some(entry.into_mut()),
+            Entry::Vacant(vacant) => vacant,
+        };
+
+        let deployment = self.workloads.get_mut(&key_of(workload)?)?;
+        // A snapshot of 0.6.0 or 0.7.0 shows a data store only in its pods.
+        deployment.template.is_data_store |= workload.keeps_data;
+        Some(vacant.insert(WorkloadPods {
+            has_one_replica: deployment.replicas == 1,
+            groups: Vec::new(),
+        }))
     }
 
     /// Sets [`PodFacts::handover`] for the pods that the webhook would hold. For the other Deployments and Rollouts,
@@ -213,7 +229,7 @@ impl Handovers {
         }
 
         let with_default_policy = installation.with_default_policy();
-        for (position, groups) in &self.groups {
+        for (position, WorkloadPods { groups, .. }) in &self.pods {
             let Some(workload) = facts.workloads.get_mut(position.0) else {
                 continue;
             };
@@ -273,7 +289,7 @@ impl Handovers {
         const UNKNOWN: &str = "the Deployment or its pods were not read";
 
         let (key, deployment) = self.find(workload).ok_or(UNKNOWN)?;
-        let groups = self.groups.get(&position).ok_or(UNKNOWN)?;
+        let groups = &self.pods.get(&position).ok_or(UNKNOWN)?.groups;
         let pod = &groups.first().ok_or(UNKNOWN)?.sample;
 
         // The facts include only a protected workload, so the index gets an opted-in copy. The check gets the original.
@@ -410,6 +426,14 @@ fn predict_handover(
     now: Timestamp,
 ) -> Option<HandoverFacts> {
     let settings = &installation.settings;
+    let handover = index.with_eviction_facts(
+        &pod.namespace,
+        &pod.name,
+        &settings.default_policy,
+        true,
+        handover_of,
+    )?;
+
     let outcome = eviction::predict(
         &pod.namespace,
         &pod.name,
@@ -420,20 +444,11 @@ fn predict_handover(
         now,
     );
     // The simulation decides whether another pod is available at the time of the eviction.
-    if !matches!(
+    let is_held = matches!(
         outcome.answer,
         Answer::Hold(_) | Answer::Allow(Allowed::OtherPodAvailable)
-    ) {
-        return None;
-    }
-
-    index.with_eviction_facts(
-        &pod.namespace,
-        &pod.name,
-        &settings.default_policy,
-        true,
-        handover_of,
-    )
+    );
+    is_held.then_some(handover)
 }
 
 /// Returns the handover that the policy of a held pod specifies.

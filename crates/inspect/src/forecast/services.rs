@@ -1,9 +1,10 @@
 //! Finds the Services that select a pod.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use belay_objects::{Meta, ServiceRef};
 use belay_snapshot::Related;
+use foldhash::HashMap;
 
 /// A Service with a selector.
 pub(super) struct Service {
@@ -27,7 +28,7 @@ pub(super) struct Services(HashMap<[String; 3], Vec<Service>>);
 
 impl Services {
     pub(super) fn new(related: &Related) -> Self {
-        let mut services: HashMap<[String; 3], Vec<Service>> = HashMap::new();
+        let mut services: HashMap<[String; 3], Vec<Service>> = HashMap::default();
         for belay_objects::Service { metadata, spec } in related.services() {
             // Many selectors can share a label, so indexing by the least used label keeps the lists short.
             let rarest = spec

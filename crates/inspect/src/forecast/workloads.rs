@@ -1,6 +1,6 @@
 //! Groups pods into workloads by their owner chain, and determines each workload's replica count.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
 use belay_cluster::watch::subset::selector;
 use belay_core::annotations::{ACCEPT_FINDINGS, MIRROR};
@@ -12,6 +12,7 @@ use belay_objects::{
     Meta, Pod, PodDisruptionBudget, PodTargets, ReplicaSetOwners, ServiceRef, WorkloadRef,
 };
 use belay_plan_types::{Warning, WarningReason};
+use foldhash::{HashMap, HashSet};
 use kube::core::{Selector, SelectorExt as _};
 
 use super::controllers::{ControllerKey, ControllerSpec, Controllers};
@@ -119,27 +120,17 @@ impl Workloads {
             pod_targets,
             specs,
             set_owners,
-            positions: HashMap::new(),
+            positions: HashMap::default(),
             tracked: Vec::new(),
-            with_finished_pods: HashSet::new(),
-            failed_budgets: HashMap::new(),
+            with_finished_pods: HashSet::default(),
+            failed_budgets: HashMap::default(),
             accepting_daemon_sets: Vec::new(),
         }
     }
 
     /// Counts the pod, and returns its workload with the workload's position.
     pub(super) fn add_pod(&mut self, pod: &Pod) -> (WorkloadIndex, &TrackedWorkload) {
-        let key = self.top_controller(&pod.metadata);
-        let position = match self.positions.get(&key) {
-            Some(position) => *position,
-            None => {
-                let position = self.tracked.len();
-                self.tracked.push(self.track(&key, pod));
-                self.positions.insert(key, position);
-                position
-            }
-        };
-
+        let position = self.position_of(pod);
         let tracked = &mut self.tracked[position];
         tracked.pod_count += 1;
         tracked.workload.has_readiness_gate |= !pod.spec.readiness_gates.is_empty();
@@ -151,6 +142,19 @@ impl Workloads {
         }
 
         (WorkloadIndex(position), &*tracked)
+    }
+
+    /// Returns the position of the pod's workload, and starts to track a new one.
+    fn position_of(&mut self, pod: &Pod) -> usize {
+        let key = self.top_controller(&pod.metadata);
+        if let Some(position) = self.positions.get(&key) {
+            return *position;
+        }
+
+        let position = self.tracked.len();
+        self.tracked.push(self.track(&key, pod));
+        self.positions.insert(key, position);
+        position
     }
 
     pub(super) fn add_finished_pod(&mut self, pod: &Meta) {

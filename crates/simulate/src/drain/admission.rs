@@ -1,8 +1,7 @@
 //! Admits replacement pods, and tracks the ResourceQuotas that they and the pods that they replace use.
 
-use std::collections::{HashMap, HashSet};
-
 use belay_plan_types::Reason;
+use foldhash::{HashMap, HashSet};
 
 use super::index::PodIndex;
 use super::model::DrainModel;
@@ -27,8 +26,8 @@ impl<'a> Admission<'a> {
         Self {
             model,
             quotas: Quotas::default(),
-            deleted: HashSet::new(),
-            creators: HashMap::new(),
+            deleted: HashSet::default(),
+            creators: HashMap::default(),
         }
     }
 

@@ -18,7 +18,8 @@ mod refusal;
 mod restarts;
 
 use std::cell::OnceCell;
-use std::collections::{HashMap, HashSet};
+
+use foldhash::{HashMap, HashSet};
 
 use super::pending::{PlacementKey, Scheduler};
 use super::ranking::Ranking;
@@ -41,7 +42,7 @@ pub(crate) struct InitialState {
     /// The surge nodes, which are absent until they join.
     pub(crate) surge_nodes: NodeSet,
     /// The attached volumes for each node and driver.
-    pub(crate) attached: HashMap<(NodeId, Name), Vec<Name>>,
+    pub(crate) attached: std::collections::HashMap<(NodeId, Name), Vec<Name>>,
     /// The taint of a cordoned node.
     pub(crate) cordon: Taint,
 }
@@ -126,10 +127,10 @@ impl<'a> Placer<'a> {
             cordoned: initial.cordoned.clone(),
             absent: initial.surge_nodes.clone(),
             changed: cluster.selection.none(),
-            moved: HashMap::new(),
-            chosen_pods: HashSet::new(),
-            moved_groups: HashMap::new(),
-            failed: HashSet::new(),
+            moved: HashMap::default(),
+            chosen_pods: HashSet::default(),
+            moved_groups: HashMap::default(),
+            failed: HashSet::default(),
             counted_pods: OnceCell::new(),
         };
 

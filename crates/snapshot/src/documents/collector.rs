@@ -112,7 +112,7 @@ impl Collector {
         self.manifest_reader.is_some_and(|reader| reader.reads_all)
     }
 
-    fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
+    pub(super) fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
         match self.manifest_reader {
             Some(reader) => match type_meta.read_as() {
                 read_as @ (ReadAs::List | ReadAs::Status) => read_as,
@@ -287,6 +287,14 @@ impl Collector {
             self.manifests.push(manifest);
         }
         Ok(())
+    }
+
+    /// Decodes, adds and removes the objects of a batch.
+    pub(super) fn add_batch(&mut self, batch: &mut Batch) -> Result<(), LineError> {
+        batch
+            .read()
+            .into_iter()
+            .try_for_each(|decoded| self.add(decoded))
     }
 
     pub(crate) fn add(&mut self, decoded: Decoded) -> Result<(), LineError> {
@@ -479,15 +487,7 @@ impl<'a> ListReader<'a> {
             self.batch.add(text, self.syntax, read_as, line);
         }
         if self.batch.is_full() {
-            self.flush()?;
-        }
-        Ok(())
-    }
-
-    /// Decodes the pending batch.
-    fn flush(&mut self) -> Result<(), LineError> {
-        for decoded in self.batch.read() {
-            self.collector.add(decoded)?;
+            self.collector.add_batch(&mut self.batch)?;
         }
         Ok(())
     }
@@ -526,7 +526,7 @@ impl<'a> ListReader<'a> {
             }
         }
 
-        self.flush()
+        self.collector.add_batch(&mut self.batch)
     }
 
     /// Finishes a list that was split with `result`. After a recoverable error, the earlier items are kept.

@@ -223,7 +223,7 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
 }
 
 /// Returns the end offset of the value that starts at `offset`.
-fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
+pub(super) fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     let mut scan = Scan::new(offset);
     while !scan.run(text.rest()) {
         let has_more = text

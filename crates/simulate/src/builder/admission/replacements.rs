@@ -5,7 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use belay_objects::{
@@ -13,6 +13,7 @@ use belay_objects::{
     Workload,
 };
 use belay_plan_types::{Reason, ReasonDetail, Warning};
+use foldhash::HashMap;
 
 use super::quota::{Creation, Quotas};
 use super::updates::{NewerPod, Updates};
