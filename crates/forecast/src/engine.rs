@@ -1,5 +1,9 @@
 //! The entry point: simulates the cluster as it is, and then with the fixes of its findings.
 
+use std::panic::resume_unwind;
+use std::sync::mpsc;
+use std::thread;
+
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
@@ -7,12 +11,13 @@ use belay_simulate::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;
 
 use crate::changes::{self, Trial};
+use crate::estimates::{Exits, Timing};
 use crate::facts::{ControlPlane, Facts};
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
-use crate::{dependents, fixes, gaps, harm, node_order};
+use crate::{dependents, estimates, fixes, gaps, harm, node_order};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -53,12 +58,15 @@ pub fn forecast(
         let cordoned = || model.cordoned_nodes().map(str::to_owned).collect();
         facts.kept_cordons.get_or_insert_with(cordoned);
     }
-    let mut inventory = Inventory::new(&model, facts.clone());
 
+    let inventory = Inventory::new(&model, facts.clone());
     simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
-    let mut forecast = match progress {
-        Some(_) => simulation.run(&inventory)?,
-        None => simulation.run_with_estimates(&mut inventory)?,
+    let (mut forecast, timing) = match progress {
+        Some(_) => {
+            let timing = Timing::new(Exits::Latest);
+            (simulation.run(&inventory, &timing)?, timing)
+        }
+        None => run_with_estimates(&simulation, &inventory)?,
     };
     forecast.handovers.overrides = inventory.budget_overrides();
     harm::sort(&mut forecast.findings);
@@ -71,7 +79,7 @@ pub fn forecast(
         && drain.tries_faster
         && let Some(order) = &simulation.order
     {
-        forecast.schedule.faster = node_order::faster(&mut inventory, drain, order, &forecast);
+        forecast.schedule.faster = node_order::faster(&inventory, &timing, drain, order, &forecast);
     }
     dependents::add(&facts, &inventory, &mut forecast);
 
@@ -94,6 +102,35 @@ pub fn forecast(
     forecast.warnings.extend(input_warnings);
     add_warnings(&mut forecast, &simulation, &facts, &model);
     Ok(forecast)
+}
+
+/// Returns a forecast in which each duration has an estimate, and its timing.
+///
+/// The simulation for the estimates runs concurrently. The messages of the findings wait for its outages.
+fn run_with_estimates(
+    simulation: &Simulation<'_>,
+    inventory: &Inventory<'_>,
+) -> Result<(Forecast, Timing), NotFound> {
+    let (sender, receiver) = mpsc::channel();
+    let estimate = move || -> Result<Forecast, NotFound> {
+        let expected = simulation.run(inventory, &Timing::new(Exits::Expected))?;
+        // The receiver outlives this thread.
+        sender.send(estimates::outages(&expected)).ok();
+        Ok(expected)
+    };
+
+    let timing = Timing::with_estimates(receiver);
+    thread::scope(|scope| {
+        let estimating = thread::Builder::new().spawn_scoped(scope, estimate);
+        let mut forecast = simulation.run(inventory, &timing)?;
+
+        // If no thread can be spawned, the forecast has only its limits.
+        if let Ok(handle) = estimating {
+            let expected = handle.join().unwrap_or_else(|panic| resume_unwind(panic))?;
+            estimates::add_durations(&mut forecast, &expected);
+        }
+        Ok((forecast, timing))
+    })
 }
 
 /// Adds the warnings about the input and the assumptions, and sorts all warnings.

@@ -2,7 +2,9 @@
 //!
 //! A second simulation with earlier exits provides the estimates. Results and severities never depend on it.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
+use std::sync::mpsc::Receiver;
 
 use crate::report::{Estimate, FindingReason, Forecast, Harm, WorkloadId};
 
@@ -26,6 +28,35 @@ pub(crate) struct ExpectedOutage {
 }
 
 pub(crate) type ExpectedOutages = HashMap<(WorkloadId, FindingReason), ExpectedOutage>;
+
+/// What differs between the two simulations of one inventory.
+pub(crate) struct Timing {
+    pub(crate) exits: Exits,
+    /// Empty if the forecast needs no estimates. The first use can wait for the other simulation.
+    pub(crate) expected_outages: LazyCell<ExpectedOutages, Box<dyn FnOnce() -> ExpectedOutages>>,
+}
+
+impl Timing {
+    pub(crate) fn new(exits: Exits) -> Self {
+        Self {
+            exits,
+            expected_outages: LazyCell::new(Box::new(ExpectedOutages::new)),
+        }
+    }
+
+    /// Returns whether only the durations of the simulation are used.
+    pub(crate) fn is_for_estimates(&self) -> bool {
+        self.exits == Exits::Expected
+    }
+
+    /// Returns [`Exits::Latest`], with the outages that `receiver` gets. If its sender is gone, there are none.
+    pub(crate) fn with_estimates(receiver: Receiver<ExpectedOutages>) -> Self {
+        Self {
+            exits: Exits::Latest,
+            expected_outages: LazyCell::new(Box::new(move || receiver.recv().unwrap_or_default())),
+        }
+    }
+}
 
 /// Returns the outages that end in a forecast with [`Exits::Expected`].
 pub(crate) fn outages(expected: &Forecast) -> ExpectedOutages {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::eviction::Treatment;
 use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, PodIndex};
 
+use crate::estimates::Exits;
 use crate::findings::Findings;
 use crate::inventory::Inventory;
 use crate::report::{ClientSettings, FindingReason, ReadyPods, WorkloadId};
@@ -34,6 +35,7 @@ struct Exposure {
 pub(crate) struct Guarantees<'a> {
     pub(crate) inventory: &'a Inventory<'a>,
     pub(crate) client: &'a ClientSettings,
+    pub(crate) exits: Exits,
 }
 
 impl Guarantees<'_> {
@@ -112,7 +114,7 @@ impl Guarantees<'_> {
         };
         let role = self.inventory.pod(pod).role;
         self.inventory
-            .stop_seconds(pod, role)
+            .stop_seconds(pod, role, self.exits)
             .min(limit.unwrap_or(u64::MAX))
     }
 

@@ -3,8 +3,8 @@
 mod limits;
 mod overrides;
 
-use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::OnceLock;
 
 use belay_core::drainability::{Blocker, Drainability};
 use belay_core::eviction::{
@@ -20,7 +20,7 @@ use jiff::Timestamp;
 
 use crate::applications::Applications;
 use crate::budgets::Budgets;
-use crate::estimates::{EXIT_SECONDS, Exits, ExpectedOutages};
+use crate::estimates::{EXIT_SECONDS, Exits};
 use crate::facts::{
     ActiveHold, ControlPlane, Facts, LoadBalancers, PodFacts, Storage, Webhook, Workload,
     WorkloadKind,
@@ -58,15 +58,12 @@ pub(crate) struct Inventory<'a> {
     pub(crate) kubectl: String,
     /// Set if manifests were applied.
     pub(crate) setbacks: Option<Vec<Setback>>,
-    /// Empty if the forecast needs no estimates.
-    pub(crate) expected_outages: ExpectedOutages,
     /// See [`Facts::kept_cordons`].
     pub(crate) kept_cordons: BTreeSet<String>,
-    exits: Exits,
     /// See [`Facts::closed_at_start`].
     closed_at_start: Option<BTreeSet<String>>,
     /// Built on first use, because the inventory of a trial never needs it.
-    workload_indexes: OnceCell<HashMap<WorkloadId, usize>>,
+    workload_indexes: OnceLock<HashMap<WorkloadId, usize>>,
     /// Indexed by [`PodIndex`]. A pod without facts has a default entry.
     pods: Vec<PodFacts>,
     has_facts: Vec<bool>,
@@ -139,12 +136,10 @@ impl<'a> Inventory<'a> {
             load_balancers: facts.load_balancers,
             karpenter_minor: facts.karpenter_minor,
             setbacks: facts.setbacks,
-            expected_outages: ExpectedOutages::new(),
-            exits: Exits::Latest,
             closed_at_start: facts.closed_at_start,
             kept_cordons: facts.kept_cordons.unwrap_or_default(),
             kubectl: format!("kubectl{}", facts.kubectl_flags),
-            workload_indexes: OnceCell::new(),
+            workload_indexes: OnceLock::new(),
             pods,
             has_facts,
             members,
@@ -487,24 +482,11 @@ impl<'a> Inventory<'a> {
         [&*self.workload_of(pod).namespace, &self.pod(pod).name].join("/")
     }
 
-    /// Returns whether only the durations of the current simulation are used.
-    pub(crate) fn is_for_estimates(&self) -> bool {
-        self.exits == Exits::Expected
-    }
-
-    /// Runs a simulation with [`Exits::Expected`].
-    pub(crate) fn with_expected_exits<T>(&mut self, simulate: impl FnOnce(&Self) -> T) -> T {
-        self.exits = Exits::Expected;
-        let result = simulate(self);
-        self.exits = Exits::Latest;
-        result
-    }
-
     /// Returns how long the pod is assumed to take to terminate, if it has this role at that time.
-    pub(crate) fn stop_seconds(&self, pod: PodIndex, role: Option<Role>) -> u64 {
+    pub(crate) fn stop_seconds(&self, pod: PodIndex, role: Option<Role>, exits: Exits) -> u64 {
         let facts = self.pod(pod);
         let grace = u64::from(facts.grace_seconds);
-        if self.exits == Exits::Latest || facts.termination.is_stuck() {
+        if exits == Exits::Latest || facts.termination.is_stuck() {
             return grace;
         }
 

@@ -10,6 +10,7 @@ use belay_core::IntOrPercent;
 use belay_decide::order::nodes::Rank;
 use belay_simulate::drain::{DrainState, NodeIndex, PodIndex};
 
+use crate::estimates::{Exits, Timing};
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection};
 use crate::report::{Finding, Forecast, Harm, NodeForecast, NodeResult, Severity};
@@ -70,7 +71,12 @@ impl SimulatedOrder {
             ..drain.clone()
         };
         let order = NodeOrder { queue, can_reorder };
-        let forecast = forecast_drains(inventory, &serial, Some(&order));
+        let forecast = forecast_drains(
+            inventory,
+            &Timing::new(Exits::Latest),
+            &serial,
+            Some(&order),
+        );
         Self {
             order,
             cost: OrderCost::from(&forecast),
@@ -155,7 +161,8 @@ fn rank(inventory: &Inventory<'_>, name: &String, mut pods: Vec<PodIndex>) -> Ra
 /// that value, and the seconds that it is expected to save. Returns `None` unless it saves more than a fifth of the time,
 /// with a result that is [no worse](is_no_worse).
 pub(crate) fn faster(
-    inventory: &mut Inventory<'_>,
+    inventory: &Inventory<'_>,
+    timing: &Timing,
     drain: &Drain,
     order: &NodeOrder,
     current: &Forecast,
@@ -175,14 +182,13 @@ pub(crate) fn faster(
         parallel: Some(IntOrPercent::Int(higher)),
         ..drain.clone()
     };
-    let simulate =
-        |inventory: &Inventory<'_>| forecast_drains(inventory, &faster_drain, Some(order));
-    let after = inventory.with_expected_exits(simulate).estimated_seconds?;
+    let simulate = |timing: &Timing| forecast_drains(inventory, timing, &faster_drain, Some(order));
+    let after = simulate(&Timing::new(Exits::Expected)).estimated_seconds?;
     if after * 5 >= before * 4 {
         return None;
     }
 
-    let forecast = simulate(inventory);
+    let forecast = simulate(timing);
     let is_safe = forecast.result == current.result && is_no_worse(&forecast, current);
     is_safe.then_some((higher, before - after))
 }

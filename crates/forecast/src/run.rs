@@ -58,6 +58,7 @@ pub(crate) use standalone::NodeOrder;
 use standalone::StandaloneState;
 use termination::Terminations;
 
+use crate::estimates::Timing;
 use crate::findings::{Description, Findings, Key};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
@@ -69,6 +70,7 @@ use crate::rollout;
 /// The changing state of a forecast: the cluster, the clock, the state of each topic's module, and the result so far.
 pub(crate) struct Run<'a> {
     inventory: &'a Inventory<'a>,
+    timing: &'a Timing,
     /// The nodes, and the pods on them.
     state: DrainState<'a>,
     /// What the pods use of their quotas.
@@ -96,7 +98,7 @@ pub(crate) struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    pub(crate) fn new(inventory: &'a Inventory<'a>, scale_up: bool) -> Self {
+    pub(crate) fn new(inventory: &'a Inventory<'a>, timing: &'a Timing, scale_up: bool) -> Self {
         let health = Health::new(inventory);
         let ready_pods = (0..inventory.workloads.len())
             .map(|workload| health.ready_pods(workload))
@@ -107,6 +109,7 @@ impl<'a> Run<'a> {
 
         Self {
             inventory,
+            timing,
             state: DrainState::new(inventory.model, scale_up),
             admission: Admission::new(inventory.model),
             health,
@@ -142,7 +145,9 @@ impl<'a> Run<'a> {
 
     /// Returns the results of the nodes or scenarios, and the findings. `outage` is `None` for drains.
     pub(crate) fn finish(self, outage: Option<OutageScope>) -> (Vec<NodeForecast>, Vec<Finding>) {
-        let findings = self.findings.finish(self.inventory, &self.state, outage);
+        let findings = self
+            .findings
+            .finish(self.inventory, self.timing, &self.state, outage);
         (self.nodes, findings)
     }
 
@@ -239,7 +244,7 @@ impl<'a> Run<'a> {
             .collect();
         pods.sort_by_cached_key(|pod| inventory.pod_name(*pod));
 
-        let rows = if inventory.is_for_estimates() {
+        let rows = if self.timing.is_for_estimates() {
             Vec::new()
         } else {
             self.new_rows(&pods)

@@ -12,6 +12,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
+use crate::estimates::Timing;
 use crate::facts::Storage;
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
@@ -21,7 +22,7 @@ use crate::report::{
     NodeSchedule,
 };
 use crate::run::{Afterward, DrainTimes, NodeOrder, Run};
-use crate::{estimates, node_pools, rollout};
+use crate::{node_pools, rollout};
 
 /// What all simulations of one forecast share.
 pub(crate) struct Simulation<'a> {
@@ -46,25 +47,20 @@ impl Simulation<'_> {
     }
 
     /// Returns a forecast whose findings are in any order, and have only advice as their fixes.
-    pub(crate) fn run(&self, inventory: &Inventory<'_>) -> Result<Forecast, NotFound> {
-        match self.query {
-            Query::Drain(drain) => Ok(forecast_drains(inventory, drain, self.order.as_ref())),
-            Query::Outage(outage) => forecast_outages(inventory, outage),
-        }
-    }
-
-    /// Like [`Self::run`], but each duration also has an estimate.
-    pub(crate) fn run_with_estimates(
+    pub(crate) fn run(
         &self,
-        inventory: &mut Inventory<'_>,
+        inventory: &Inventory<'_>,
+        timing: &Timing,
     ) -> Result<Forecast, NotFound> {
-        // The messages of the findings state the estimates, so those must exist first.
-        let expected = inventory.with_expected_exits(|inventory| self.run(inventory))?;
-        inventory.expected_outages = estimates::outages(&expected);
-
-        let mut forecast = self.run(inventory)?;
-        estimates::add_durations(&mut forecast, &expected);
-        Ok(forecast)
+        match self.query {
+            Query::Drain(drain) => Ok(forecast_drains(
+                inventory,
+                timing,
+                drain,
+                self.order.as_ref(),
+            )),
+            Query::Outage(outage) => forecast_outages(inventory, timing, outage),
+        }
     }
 
     pub(crate) fn adds_nodes(&self) -> bool {
@@ -95,6 +91,7 @@ pub(crate) fn targets(query: &Query) -> Targets<'_> {
 /// Simulates the drains. `order` is set if the client is `belay drain`.
 pub(crate) fn forecast_drains(
     inventory: &Inventory<'_>,
+    timing: &Timing,
     drain: &Drain,
     order: Option<&NodeOrder>,
 ) -> Forecast {
@@ -103,7 +100,7 @@ pub(crate) fn forecast_drains(
     let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
     let afterward = after_drain(drain, &client);
 
-    let mut run = Run::new(inventory, drain.scale_up);
+    let mut run = Run::new(inventory, timing, drain.scale_up);
     if drain.skips_stuck_pods {
         run.skip_stuck_pods();
     }
@@ -120,12 +117,13 @@ pub(crate) fn forecast_drains(
     let guarantees = Guarantees {
         inventory,
         client: &client,
+        exits: timing.exits,
     };
     if !are_named {
         guarantees.report(&mut run.findings);
     }
     // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
-    let guaranteed_pods = if is_standalone || inventory.is_for_estimates() {
+    let guaranteed_pods = if is_standalone || timing.is_for_estimates() {
         BTreeMap::new()
     } else {
         guarantees.by_workload()
@@ -298,9 +296,13 @@ fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
     Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
 }
 
-fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Forecast, NotFound> {
+fn forecast_outages(
+    inventory: &Inventory<'_>,
+    timing: &Timing,
+    outage: &Outage,
+) -> Result<Forecast, NotFound> {
     let model = inventory.model;
-    let mut run = Run::new(inventory, outage.scale_up);
+    let mut run = Run::new(inventory, timing, outage.scale_up);
     let mut warnings = Vec::new();
 
     if !outage.names.is_empty() {

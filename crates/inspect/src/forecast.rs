@@ -81,7 +81,7 @@ impl ForecastInput {
         at: Option<Timestamp>,
     ) -> anyhow::Result<Self> {
         let related = std::mem::take(&mut cluster.related);
-        let mut builder = FactsBuilder::new(&related, installation, client);
+        let mut builder = FactsBuilder::new(&related, cluster.pod_count(), installation, client);
         let mut input =
             Input::with_related(Builder::for_evictions(), cluster, &related, &mut |object| {
                 builder.add_object(object);
@@ -147,6 +147,7 @@ struct FactsBuilder<'a> {
 impl<'a> FactsBuilder<'a> {
     fn new(
         related: &'a Related,
+        pod_count: usize,
         installation: Installation,
         client: Option<EvictionClient>,
     ) -> Self {
@@ -169,8 +170,14 @@ impl<'a> FactsBuilder<'a> {
             related,
             warnings: warnings::missing_input(related, &installation),
             defects: Defects::default(),
-            workloads: Workloads::new(controllers, Services::new(related), related.pod_targets()),
-            pods: Vec::new(),
+            workloads: Workloads::new(
+                controllers,
+                Services::new(related),
+                related.pod_targets(),
+                pod_count,
+            ),
+            // The entries are large, so growing this list would be slow.
+            pods: Vec::with_capacity(pod_count),
             claims: Claims::default(),
             startups: Startups::default(),
             terminations: Terminations::default(),

@@ -49,6 +49,10 @@ struct Item {
 
 impl Batch {
     pub(super) fn add(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) {
+        if self.text.is_empty() {
+            self.text.reserve(BATCH_BYTES);
+        }
+
         let start = self.text.len();
         self.text.push_str(text);
         self.items.push(Item {

@@ -326,6 +326,10 @@ impl Cluster {
         self.objects.update(keys, Vec::new())
     }
 
+    pub fn pod_count(&self) -> usize {
+        self.objects.names(Kind::Pod).count()
+    }
+
     /// Returns whether the cluster has this Namespace, or a pod or workload in it. Many dumps omit the Namespaces.
     pub fn has_namespace(&self, name: &str) -> bool {
         let is_listed = self

@@ -8,6 +8,7 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{Admission, DrainModel, DrainState, NotFound};
 
 use super::{BudgetField, Change};
+use crate::estimates::{Exits, Timing};
 use crate::facts::{Facts, PodFacts};
 use crate::inventory::Inventory;
 use crate::report::{FindingReason, Severity, WorkloadId};
@@ -89,7 +90,8 @@ impl Trial<'_> {
         mut outcome: Outcome,
     ) -> Result<Outcome, NotFound> {
         inventory.count_budgets();
-        for finding in self.simulation.run(&inventory)?.findings {
+        let timing = Timing::new(Exits::Latest);
+        for finding in self.simulation.run(&inventory, &timing)?.findings {
             outcome
                 .entry(finding.workload)
                 .or_default()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use belay_simulate::drain::{Admission, DrainState, PodIndex};
 
 use super::{Description, Findings, Occurrences, SHORTAGES};
-use crate::estimates::ExpectedOutage;
+use crate::estimates::{ExpectedOutage, Timing};
 use crate::facts::OnlyCopy;
 use crate::facts::{Storage, Workload};
 use crate::inventory::Inventory;
@@ -18,6 +18,7 @@ impl Findings {
     pub(crate) fn finish(
         mut self,
         inventory: &Inventory<'_>,
+        timing: &Timing,
         state: &DrainState<'_>,
         outage: Option<OutageScope>,
     ) -> Vec<Finding> {
@@ -26,6 +27,7 @@ impl Findings {
             let draft = FindingDraft {
                 findings: &self,
                 inventory,
+                timing,
                 outage,
                 index,
                 reason,
@@ -43,6 +45,7 @@ impl Findings {
 struct FindingDraft<'a> {
     findings: &'a Findings,
     inventory: &'a Inventory<'a>,
+    timing: &'a Timing,
     /// `None` for drains.
     outage: Option<OutageScope>,
     /// The index of the workload.
@@ -176,7 +179,7 @@ impl FindingDraft<'_> {
 
     fn expected(&self) -> Option<&ExpectedOutage> {
         let key = (self.workload().id(), self.reason);
-        self.inventory.expected_outages.get(&key)
+        self.timing.expected_outages.get(&key)
     }
 
     /// Returns `None` if an outage does not end.

@@ -16,7 +16,8 @@ use crate::{fixes, messages};
 impl Run<'_> {
     /// Returns how long the pod takes to exit if it is removed now, and no client interferes.
     pub(super) fn stop_seconds(&self, pod: PodIndex) -> u64 {
-        self.inventory.stop_seconds(pod, self.role(pod))
+        self.inventory
+            .stop_seconds(pod, self.role(pod), self.timing.exits)
     }
 
     /// Like [`Self::stop_seconds`], but at most the time for which the client waits.

@@ -114,6 +114,7 @@ impl Workloads {
         Controllers { specs, set_owners }: Controllers,
         services: Services,
         pod_targets: PodTargets,
+        pod_count: usize,
     ) -> Self {
         Self {
             services,
@@ -121,7 +122,7 @@ impl Workloads {
             specs,
             set_owners,
             positions: HashMap::default(),
-            tracked: Vec::new(),
+            tracked: Vec::with_capacity(pod_count),
             with_finished_pods: HashSet::default(),
             failed_budgets: HashMap::default(),
             accepting_daemon_sets: Vec::new(),
