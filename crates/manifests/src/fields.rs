@@ -1,29 +1,20 @@
 //! Reads the fields of one manifest by path, and records the fields that Kubernetes does not know.
 
-mod deserialize;
-mod path;
 mod schema;
 mod unknown;
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
 
-use belay_snapshot::parsing::{Malformed, Syntax, full_yaml, read};
+pub(crate) use belay_snapshot::parsing::InvalidField;
+use belay_snapshot::parsing::{FieldPath as Path, Malformed, RepeatedField, Step, Syntax, from_value, parse};
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, DeserializeSeed};
 use serde_json::Value;
 
 pub(crate) use self::unknown::UnknownField;
 
-use self::path::{Path, Step};
 use self::schema::Schema;
-
-/// A field whose value has the wrong type or form.
-#[derive(Debug)]
-pub(crate) struct InvalidField {
-    pub(crate) path: Path,
-    pub(crate) problem: String,
-}
 
 /// A parsed manifest.
 pub(crate) struct Document {
@@ -33,11 +24,7 @@ pub(crate) struct Document {
 
 impl Document {
     pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, Malformed> {
-        let mut value = match syntax {
-            // The fast parser supports few values without a target type.
-            Syntax::Block => full_yaml::read_erased(text, PhantomData::<Value>)?,
-            Syntax::Flow => read(text, syntax, PhantomData::<Value>)?,
-        };
+        let mut value = parse(text, syntax, RepeatedField::Replaces)?;
         remove_null_fields(&mut value);
         Ok(Self {
             value,
@@ -179,7 +166,7 @@ impl<'a> Field<'a> {
         &self,
         seed: S,
     ) -> Result<S::Value, InvalidField> {
-        deserialize::from_value(self.value, &self.path, seed)
+        from_value(self.value, &self.path, seed)
     }
 
     /// Deserializes the value, or returns `None` if the field is unset.

@@ -17,7 +17,7 @@ use belay_objects::{
 use belay_plan_types::NotChecked;
 use belay_snapshot::Cause;
 use belay_snapshot::parsing::{
-    FromManifest, LineError, Malformed, ObjectType, Syntax, TypeMeta, full_yaml, is_unrelated_data,
+    FromManifest, LineError, Malformed, ObjectType, Syntax, TypeMeta, is_unrelated_data, read_yaml,
 };
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -297,7 +297,7 @@ impl FromManifest for Manifest {
             && id.kind != "ServiceAccount";
         if is_skipped {
             // A syntax error can mean that the file is truncated, and lacks the objects after this one.
-            full_yaml::read(text, PhantomData::<IgnoredAny>).map_err(syntax_error)?;
+            read_yaml(text, PhantomData::<IgnoredAny>).map_err(syntax_error)?;
             return Ok(Self {
                 addresses: read_addresses(&id, text, syntax),
                 ..Self::new(id, Content::Omitted(Omission::Irrelevant), line)

@@ -5,20 +5,14 @@ use std::fmt;
 use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// The text of a scalar, or nothing for any other value. For example, YAML reads an unquoted `{{ NAME }}` as a map.
+/// The text of a scalar, or nothing for any other value.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct LenientText(pub Option<String>);
-
-impl LenientText {
-    /// The name that is passed to `deserialize_newtype_struct`. A parser that recognizes it does not have to infer the
-    /// value's type, and can skip a value that it cannot parse.
-    pub const NAME: &str = "LenientText";
-}
+pub(crate) struct LenientText(pub(crate) Option<String>);
 
 impl<'de> Deserialize<'de> for LenientText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer
-            .deserialize_newtype_struct(Self::NAME, TextVisitor)
+            .deserialize_any(TextVisitor)
             .map(Self)
     }
 }
@@ -30,10 +24,6 @@ impl<'de> Visitor<'de> for TextVisitor {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("any value")
-    }
-
-    fn visit_newtype_struct<D: Deserializer<'de>>(self, value: D) -> Result<Self::Value, D::Error> {
-        value.deserialize_any(self)
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {

@@ -78,7 +78,7 @@ pub use karpenter::{
     TemplateSpec,
 };
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
-pub use lenient_text::LenientText;
+use lenient_text::LenientText;
 pub use meta::{Annotations, Condition, Meta, Owner};
 pub use namespace::Namespace;
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use belay_snapshot::parsing::{Flaw, LineError, MISSING_KEY, Malformed, Syntax, full_yaml, read};
+use belay_snapshot::parsing::{FieldPath, LineError, Malformed, from_value, read_yaml};
 use serde_json::{Map, Value};
 
 use super::columns::{self, Columns};
@@ -70,7 +70,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
     let format = Format::detect(text);
     let document = document(text, format).map_err(|error| syntax_error(&error, text, format))?;
     if is_kwok(&document) {
-        return parse_kwok(text, format);
+        return parse_kwok(&document, text);
     }
 
     let mut records = Vec::new();
@@ -87,11 +87,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
 }
 
 fn syntax_error(error: &Malformed, text: &str, format: Format) -> LineError {
-    let message = if error.flaw == Flaw::MissingKey {
-        MISSING_KEY.to_owned()
-    } else {
-        error.flaw.to_string()
-    };
+    let message = error.flaw.to_string();
 
     // For a tab, the parser reports the line on which the previous value starts.
     let mut line = error.line;
@@ -119,13 +115,10 @@ fn is_kwok(document: &Value) -> bool {
     has_name && !items.iter().any(is_record)
 }
 
-fn parse_kwok(text: &str, format: Format) -> Result<Vec<InstanceType>, LineError> {
+fn parse_kwok(document: &Value, text: &str) -> Result<Vec<InstanceType>, LineError> {
     let seed = PhantomData::<Vec<InstanceType>>;
-    let parsed = match format {
-        Format::Json => read(text, Syntax::Flow, seed),
-        Format::Yaml => full_yaml::read_erased(text, seed),
-    };
-    let types = parsed
+    let types = from_value(document, &FieldPath::default(), seed)
+        .map_err(|field| field.in_text(text))
         .map_err(|error| invalid(Some(error.line), &error.flaw.to_string(), kwok::EXAMPLE))?;
     kwok::validate(types, text)
 }
@@ -154,7 +147,7 @@ fn to_table(records: Vec<Record>, example: &'static str) -> Result<Table, LineEr
 
 /// Parses the text. Several JSON values, such as the pages of a response, become a list.
 fn document(text: &str, format: Format) -> Result<Value, Malformed> {
-    let yaml = || full_yaml::read_erased(text, PhantomData::<Value>);
+    let yaml = || read_yaml(text, PhantomData::<Value>);
     if format == Format::Yaml {
         return yaml();
     }

@@ -6,13 +6,13 @@ use std::thread;
 
 use belay_objects::{ConfigMapAddresses, RelatedKind, ReplicaEncoder};
 
-use super::decode::{Parsed, decode, with_integers};
+use super::decode::{Parsed, decode};
 use super::error::LineError;
 use super::kinds::ReadAs;
 use super::references::References;
 use super::skipped::Unreadable;
 use super::store::Entry;
-use super::syntax::Syntax;
+use super::value::Syntax;
 use super::{Configuration, Header};
 
 /// Batch size in bytes. A batch below one eighth of this uses one thread, because starting more would take longer.
@@ -161,10 +161,6 @@ fn try_decode(
     replicas: &mut ReplicaEncoder,
 ) -> Result<Option<Decoded>, LineError> {
     let parsed = decode(text, syntax, read_as)
-        .or_else(|error| match with_integers(text) {
-            Some(json) => decode(&json, Syntax::Flow, read_as).map_err(|_| error),
-            None => Err(error),
-        })
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     let Some(parsed) = parsed else {
         return Ok(None);

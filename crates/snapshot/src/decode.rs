@@ -7,18 +7,16 @@ use std::marker::PhantomData;
 use belay_objects::{ConfigMapAddresses, Meta, Object, RelatedKind};
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 
 use super::error::{Cause, Malformed};
-use super::full_yaml;
 use super::header::Header;
 use super::kinds::{ReadAs, TypeMeta};
 use super::limits::FORMAT;
-use super::plain;
 use super::priorities;
 use super::related;
 use super::store::Entry;
-use super::syntax::{Syntax, read, read_object};
+use super::value::{Document, Syntax, read};
+use super::yaml;
 
 /// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
 /// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
@@ -77,19 +75,15 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
 
     let mut type_meta = TypeMeta::default();
     // The visitor aborts with an error as soon as both are known.
-    let read_to_end = match syntax {
-        Syntax::Flow => TypeMetaVisitor(&mut type_meta)
-            .deserialize(&mut serde_json::Deserializer::from_str(text))
-            .is_ok(),
-        Syntax::Block => plain::read(text, TypeMetaVisitor(&mut type_meta)).is_ok(),
-    };
-    if read_to_end || type_meta.is_complete() {
-        return Ok(type_meta);
+    if syntax == Syntax::Flow {
+        let result = TypeMetaVisitor(&mut type_meta)
+            .deserialize(&mut serde_json::Deserializer::from_str(text));
+        if result.is_ok() || type_meta.is_complete() {
+            return Ok(type_meta);
+        }
     }
 
-    type_meta = TypeMeta::default();
-    let full_result = full_yaml::read(text, TypeMetaVisitor(&mut type_meta));
-    match full_result {
+    match yaml::read(text, TypeMetaVisitor(&mut type_meta)) {
         Err(error) if !type_meta.is_complete() => Err(error),
         _ => Ok(type_meta),
     }
@@ -150,51 +144,39 @@ pub(super) fn decode(
             config_map(text, syntax, with_addresses).map_err(to_cause)
         }
         ReadAs::Header => {
-            let HeaderFormat { format } = read(text, syntax, PhantomData).map_err(to_cause)?;
+            let HeaderFormat { format } = read(text, syntax).map_err(to_cause)?;
             if format > FORMAT {
                 return Err((1, Cause::UnsupportedFormat(format)));
             }
 
-            let header = read(text, syntax, PhantomData).map_err(to_cause)?;
+            let header = read(text, syntax).map_err(to_cause)?;
             Ok(Some(Parsed::Header(header)))
         }
         ReadAs::Status => {
-            let Status { message } = read(text, syntax, PhantomData).map_err(to_cause)?;
+            let Status { message } = read(text, syntax).map_err(to_cause)?;
             Err((1, Cause::Failure(message)))
         }
         ReadAs::List | ReadAs::Manifest | ReadAs::Other => Ok(None),
     }
 }
 
-/// Returns the object as JSON in which whole numbers such as `1e+09` are integers, or `None` if it has none or cannot
-/// be parsed. Rancher's support bundles write integers in that form.
-pub(super) fn with_integers(text: &str) -> Option<String> {
-    let mut object = full_yaml::read_erased(text, PhantomData::<Value>).ok()?;
-    let converted = convert_whole_floats(&mut object);
-    (converted > 0).then(|| object.to_string())
-}
-
-/// Replaces each [`whole_float`] with an integer. Returns the number of converted values.
-fn convert_whole_floats(value: &mut Value) -> usize {
-    match value {
-        Value::Array(items) => items.iter_mut().map(convert_whole_floats).sum(),
-        Value::Object(fields) => fields.values_mut().map(convert_whole_floats).sum(),
-        _ => {
-            let Some(integer) = whole_float(value) else {
-                return 0;
-            };
-            *value = integer.into();
-            1
-        }
+/// Deserializes an object. `read_json` is the deserializer that `belay-objects` has compiled for the kind. It builds no
+/// intermediate value, but accepts only JSON with the exact types.
+fn read_object<K, T>(
+    text: &str,
+    syntax: Syntax,
+    kind: K,
+    read_json: impl FnOnce() -> serde_json::Result<T>,
+) -> Result<T, Malformed>
+where
+    K: for<'de> DeserializeSeed<'de, Value = T> + Copy,
+{
+    if syntax == Syntax::Flow
+        && let Ok(object) = read_json()
+    {
+        return Ok(object);
     }
-}
-
-/// Returns the value of a number such as `2.0`, which kubectl reads as an integer.
-pub fn whole_float(value: &Value) -> Option<i64> {
-    if !value.is_f64() {
-        return None;
-    }
-    value.as_f64()?.to_string().parse().ok()
+    Document::new(text, syntax)?.read(kind)
 }
 
 #[derive(Deserialize)]
@@ -226,7 +208,8 @@ fn config_map(
         data: BTreeMap<String, String>,
     }
 
-    let Labelled { metadata } = read(text, syntax, PhantomData)?;
+    let config_map = Document::new(text, syntax)?;
+    let Labelled { metadata } = config_map.read(PhantomData)?;
     let is_status = metadata.name == AUTOSCALER_STATUS;
     let is_priorities = metadata.name == priorities::CONFIG_MAP;
     let is_configuration = metadata.label(PART_OF_LABEL.0) == Some(PART_OF_LABEL.1);
@@ -236,11 +219,11 @@ fn config_map(
             return Ok(None);
         }
         // The addresses only add dependents to a finding, so unreadable data does not make the input incomplete.
-        let addresses = read(text, syntax, PhantomData).ok();
+        let addresses = config_map.read(PhantomData).ok();
         return Ok(addresses.map(Parsed::ConfigMap));
     }
 
-    let WithData { mut data } = read(text, syntax, PhantomData)?;
+    let WithData { mut data } = config_map.read(PhantomData)?;
     let parsed = if is_priorities {
         data.remove(priorities::KEY)
             .map(Parsed::AutoscalerPriorities)

@@ -11,11 +11,11 @@ pub(crate) use self::collector::{Collector, FileState, ManifestReader};
 use self::collector::{ListReader, Mark};
 use super::decode::type_of;
 use super::error::{Cause, LineError};
-use super::full_yaml::{self, Part};
 use super::kinds::TypeMeta;
-use super::syntax::Syntax;
+use super::value::Syntax;
 use super::text::Text;
-use super::{archive, limits, stray_lines};
+use super::yaml::{self, Part};
+use super::{archive, binary, limits, stray_lines};
 
 /// The line that `kubectl cluster-info dump` writes before a container log in single-file output
 /// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` in kubectl). The same line with `END` follows the log.
@@ -30,7 +30,7 @@ pub(super) fn read_file(mut text: Text<'_>, collector: &mut Collector) -> Result
 
     let is_short = text.byte(archive::SIGNATURE_BYTES)?.is_none();
     let is_empty = is_short && has_only_separators(text.rest());
-    if let Some(cause) = stray_lines::detect_binary(text.rest()) {
+    if let Some(cause) = binary::detect_binary(text.rest()) {
         return Err(cause.into());
     }
 
@@ -63,10 +63,6 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
                 result
             }
             Ok(Some(Section::Log)) => skip_log(text),
-            Err(error) if is_harmless_stray_line(&error, text, collector) => {
-                skip_stray_line(text, collector, error)?;
-                continue;
-            }
             Err(error) => Err(error),
         };
 
@@ -82,30 +78,6 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
         collector.skip(error.into())?;
         skip_to_document(text, resume_line)?;
     }
-}
-
-/// Returns whether the error is about a warning or a shell prompt in a cluster dump.
-fn is_harmless_stray_line(error: &LineError, text: &Text<'_>, collector: &Collector) -> bool {
-    matches!(error.cause, Cause::StrayLine)
-        && !collector.reads_manifests()
-        && stray_lines::is_harmless(text.rest())
-}
-
-/// Advances from a harmless stray line to the next document. If that skips other lines too, they can hide an object, so
-/// `error` is handled like any other read error.
-fn skip_stray_line(
-    text: &mut Text<'_>,
-    collector: &mut Collector,
-    error: LineError,
-) -> Result<(), LineError> {
-    let next_line = text.line() + 1;
-    skip_to_document(text, next_line)?;
-
-    if text.line() > next_line {
-        return collector.skip(error.into());
-    }
-    collector.file.stray_line.get_or_insert(error);
-    Ok(())
 }
 
 /// Records a missing `---` if another document starts directly after the one that was just read, whose manifests start
@@ -262,9 +234,7 @@ fn full_parser_may_accept(cause: &Cause, syntax: Syntax) -> bool {
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Cause::Truncated(_) => syntax == Syntax::Flow,
         // kubectl accepts a value in quotes or brackets that continues on an unindented line, which can have any text.
-        Cause::StrayLine | Cause::Html | Cause::Table | Cause::Failure(_) => {
-            syntax == Syntax::Block
-        }
+        Cause::StrayLine => syntax == Syntax::Block,
         _ => false,
     }
 }
@@ -315,7 +285,7 @@ fn read_with_full_parser(
     let mut list = ListReader::new(collector, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;
     let mut item_error = None;
-    let result = full_yaml::document(document, &mut |part| match part {
+    let result = yaml::document(document, &mut |part| match part {
         Part::Item(json) => match list.item(json.as_bytes(), line) {
             Ok(()) => true,
             Err(error) => {

@@ -69,8 +69,6 @@ pub enum Cause {
     Truncated(&'static str),
     /// One document has two `items` keys.
     SecondList,
-    /// The input is kubectl's table output.
-    Table,
     /// The input has a terminal's escape sequences.
     ColorCodes,
     /// A price file is a spreadsheet.
@@ -81,11 +79,9 @@ pub enum Cause {
     Alias,
     /// A YAML document has aliases, and is too large to be parsed as a whole.
     DocumentTooLarge,
-    /// The input is HTML.
-    Html,
     /// A line of shell or log output is mixed with the objects. It is not quoted, because it can be part of a secret.
     StrayLine,
-    /// The input contains an error from kubectl or the API server.
+    /// The input contains an error from the API server.
     Failure(String),
     /// The input is well-formed but has no Kubernetes objects.
     NoKind,
@@ -165,7 +161,6 @@ impl Cause {
             Self::SecondList => {
                 ("found a second `items` key in one document".to_owned(), "add a `---` line between the lists")
             }
-            Self::Table => ("input is a kubectl table, not YAML or JSON".to_owned(), "export it again with `-o yaml`"),
             Self::ColorCodes => ("input contains terminal color codes".to_owned(), "export it again without color"),
             Self::Workbook => ("input is an Excel workbook or a ZIP archive".to_owned(), "save the prices as CSV"),
             Self::HelmTemplate => {
@@ -176,10 +171,9 @@ impl Cause {
                 format!("YAML document with aliases exceeds the limit of {} MiB", limits::MAX_DOCUMENT_BYTES >> 20),
                 "convert it to JSON, or export it again",
             ),
-            Self::Html => ("input is an HTML page, possibly a login page".to_owned(), "download the raw file"),
             Self::StrayLine => (
                 "this line is not part of an object".to_owned(),
-                "indent or delete it, or export the file again without `2>&1`",
+                "indent or delete it, or export the objects again with `-o yaml` and without `2>&1`",
             ),
             Self::Failure(message) => (
                 format!("input contains an error message instead of objects: {message:?}"),
@@ -244,8 +238,6 @@ impl Cause {
                 | Self::Encoding
                 | Self::Truncated(_)
                 | Self::SecondList
-                | Self::Table
-                | Self::Html
                 | Self::StrayLine
                 | Self::Failure(_)
         )
@@ -327,13 +319,13 @@ impl Malformed {
 }
 
 /// Replaces the Rust type at the end of a serde error, such as `expected u32`.
-pub fn without_rust_terms(message: &str) -> String {
+pub(crate) fn without_rust_terms(message: &str) -> String {
     let Some((found, expected)) = message.rsplit_once(", expected ") else {
         return message.to_owned();
     };
 
     let expected = match expected {
-        "u32" | "u64" => "a whole number, 0 or greater",
+        "u16" | "u32" | "u64" => "a whole number, 0 or greater",
         "i32" | "i64" => "a whole number",
         "a sequence" => "a list",
         _ if expected.starts_with("struct ") => "a map",
@@ -347,22 +339,18 @@ pub fn without_rust_terms(message: &str) -> String {
 pub enum Flaw {
     #[error("{EXPANSION_TOO_LARGE}")]
     ExpansionTooLarge,
-    #[error("invalid YAML: {MISSING_KEY}")]
-    MissingKey,
     #[error("cannot resolve a YAML alias (a value that starts with `*`)")]
     Alias,
     #[error("{0}")]
     Other(String),
 }
 
-pub const MISSING_KEY: &str = "expected a key, so this line may be indented wrongly";
-
 impl From<Flaw> for Cause {
     fn from(flaw: Flaw) -> Self {
         match flaw {
             Flaw::ExpansionTooLarge => Self::ExpansionTooLarge,
             Flaw::Alias => Self::Alias,
-            Flaw::MissingKey | Flaw::Other(_) => Self::Malformed(flaw.to_string()),
+            Flaw::Other(_) => Self::Malformed(flaw.to_string()),
         }
     }
 }

@@ -7,11 +7,10 @@
 mod anonymise;
 mod archive;
 mod batch;
+mod binary;
 mod decode;
 mod documents;
-mod erased;
 mod error;
-mod full_yaml;
 mod header;
 pub mod karpenter_metrics;
 mod kinds;
@@ -20,7 +19,6 @@ mod limits;
 mod lists;
 mod manifest_files;
 pub mod parsing;
-mod plain;
 pub mod priorities;
 mod reader;
 mod references;
@@ -32,14 +30,15 @@ mod source;
 mod store;
 mod stray_lines;
 mod stream;
-mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
 mod unread;
 mod untyped;
+mod value;
 mod warnings;
 mod write;
+mod yaml;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@ pub(super) const RATIO_CHECK_MIN_BYTES: u64 = 16 << 20;
 /// several times larger.
 pub const MAX_OBJECT_BYTES: usize = 64 << 20;
 
-/// Maximum size of a YAML document that cannot be split into items and needs the full parser.
+/// Maximum size of a YAML document that cannot be split into items.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 
 /// Maximum size of the list items that are buffered until the list's `kind` is known.
@@ -47,6 +47,9 @@ pub(super) const MAX_SNAPSHOT_WARNINGS: usize = 100;
 
 /// Maximum nesting depth of YAML values: more than any object needs, and small enough for a thread's stack.
 pub(super) const MAX_DEPTH: usize = 64;
+
+/// Maximum number of keys and values in one object, if it is parsed completely. etcd's limit permits far fewer.
+pub(super) const MAX_VALUES: usize = 1_000_000;
 
 /// Maximum nesting depth of lists.
 pub(super) const MAX_LIST_DEPTH: u8 = 4;

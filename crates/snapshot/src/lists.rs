@@ -12,7 +12,7 @@ use crate::documents::Collector;
 use crate::error::{Cause, LineError, ReadError};
 use crate::header::{Header, UnreadKind};
 use crate::kinds::TypeMeta;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::warnings::Findings;
 
 /// The name of the input in errors.

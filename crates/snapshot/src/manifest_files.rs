@@ -20,7 +20,7 @@ use crate::error::{Cause, LineError, ReadError};
 use crate::kinds::TypeMeta;
 use crate::source::{Ignore, InputFile, Source, unsupported};
 use crate::stream::open_text;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::text::Text;
 use crate::warnings::Findings;
 

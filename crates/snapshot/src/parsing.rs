@@ -2,24 +2,18 @@
 
 use std::path::Path;
 
-pub use crate::decode::whole_float;
-pub use crate::erased::{WithoutOptionalFields, deserialize_erased};
+pub use crate::binary::detect_binary;
 use crate::error::{Cause, ReadError};
-pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed, without_rust_terms};
+pub use crate::error::{Flaw, LineError, Malformed};
 pub use crate::kinds::{ObjectType, TypeMeta};
 pub use crate::limits::{MAX_NAMES_PER_WARNING, MAX_OBJECT_BYTES};
 pub use crate::manifest_files::{
     FromManifest, ManifestFiles, ManifestSource, Purpose, UnreadFile, is_harmless_kind,
 };
 use crate::source::Source;
-pub use crate::stray_lines::detect_binary;
-pub use crate::syntax::{Syntax, read};
 pub use crate::untyped::is_unrelated_data;
-
-/// The full YAML parser.
-pub mod full_yaml {
-    pub use crate::full_yaml::{read, read_erased};
-}
+pub use crate::value::{InvalidField, Path as FieldPath, Step, Syntax, from_value, parse};
+pub use crate::yaml::{RepeatedField, read as read_yaml};
 
 /// Reads a small file in any supported encoding or compression, without requiring valid UTF-8.
 ///

@@ -1,13 +1,11 @@
 //! Reads the configuration of Cluster Autoscaler's priority expander (`expander/priority/priority.go`).
 
 use std::collections::BTreeMap;
-use std::marker::PhantomData;
 
 use belay_objects::AutoscalerGroup;
 use regex::RegexBuilder;
-use serde_json::Value;
 
-use super::syntax::{Syntax, read};
+use super::yaml::{self, RepeatedField};
 
 /// The name of the ConfigMap, which is in the autoscaler's namespace.
 pub const CONFIG_MAP: &str = "cluster-autoscaler-priority-expander";
@@ -21,7 +19,7 @@ const MAX_PATTERN_SIZE: usize = 1 << 20;
 /// configuration. Returns `None` if that configuration is invalid.
 pub(crate) fn by_group(text: &str, status: &str) -> Option<BTreeMap<String, i64>> {
     let groups = AutoscalerGroup::from_status(status);
-    let configuration = read(text, Syntax::Block, PhantomData::<Value>).ok()?;
+    let configuration = yaml::to_value(text, RepeatedField::Replaces).ok()?;
 
     let mut priorities = BTreeMap::new();
     for (priority, patterns) in configuration.as_object()? {

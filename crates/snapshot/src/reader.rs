@@ -237,7 +237,7 @@ impl ClusterReader {
             file.skipped.text = None;
         }
 
-        let is_intact = file.skipped.is_empty() && file.stray_line.is_none();
+        let is_intact = file.skipped.is_empty();
         if !is_member && is_intact && file.objects == 0 {
             let cause = if has_content {
                 Cause::NoKind
@@ -255,7 +255,7 @@ impl ClusterReader {
     }
 
     /// Records the findings and the errors of a file. `has_objects` is set if the file added to the store.
-    fn report_file(&mut self, name: &str, mut file: FileState, has_objects: bool) {
+    fn report_file(&mut self, name: &str, file: FileState, has_objects: bool) {
         let skipped = file.skipped;
         if file.is_cluster_info_dump {
             self.findings.add(Finding::ClusterInfoDump);
@@ -269,20 +269,10 @@ impl ClusterReader {
             self.object_error.get_or_insert(error.in_file(name));
         }
 
-        // This stray line hides no object, so alone it does not make a file that has objects incomplete.
-        if file.objects > 0
-            && skipped.text.is_none()
-            && let Some(error) = file.stray_line.take()
-        {
-            self.findings
-                .describe_file(Finding::UnreadableFile, name, Some(&error));
-            self.file_error.get_or_insert(error.in_file(name));
-        }
-
         let message = file
             .message_line
             .map(|line| LineError::at(line, Cause::Malformed(NOT_AN_OBJECT.to_owned())));
-        if let Some(error) = file.stray_line.or(skipped.text).or(message) {
+        if let Some(error) = skipped.text.or(message) {
             self.add_file_error(Finding::UnreadableFile, name, error);
         }
 

@@ -3,13 +3,11 @@
 //! Kubernetes' typed Go client leaves `apiVersion` and `kind` empty, and Insights archives and older support bundles
 //! store its results as they are. Custom resources keep both fields, so only built-in kinds need to be distinguished.
 
-use std::marker::PhantomData;
-
 use belay_objects::Kind;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::syntax::{Syntax, read};
+use super::value::{Syntax, read};
 
 /// A field of which only the presence matters.
 type Field = Option<IgnoredAny>;
@@ -52,7 +50,7 @@ struct Status {
 
 /// Returns the kind that the object's fields identify, if any.
 pub(super) fn infer_kind(text: &str, syntax: Syntax) -> Option<Kind> {
-    let shape = read(text, syntax, PhantomData::<Shape>).ok()?;
+    let shape: Shape = read(text, syntax).ok()?;
     // Every object of a cluster has a name.
     shape.metadata.name?;
 

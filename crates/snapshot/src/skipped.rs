@@ -6,10 +6,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::error::{Cause, LineError};
-use super::full_yaml;
 use super::kinds::ReadAs;
 use super::limits;
-use super::syntax::{Syntax, read};
+use super::value::{Syntax, read};
+use super::yaml;
 
 /// Text that cannot be parsed.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ fn read_name(text: &str, syntax: Syntax) -> Option<String> {
         namespace: Option<String>,
     }
 
-    let Named { metadata } = read(text, syntax, PhantomData::<Named>).ok()?;
+    let Named { metadata } = read(text, syntax).ok()?;
     match metadata.namespace {
         Some(namespace) => Some(format!("{namespace}/{}", metadata.name)),
         None => Some(metadata.name),
@@ -76,7 +76,7 @@ impl From<LineError> for Unreadable {
 
 /// Returns whether the text is valid YAML or JSON.
 pub(super) fn is_well_formed(text: &str) -> bool {
-    full_yaml::read(text, PhantomData::<IgnoredAny>).is_ok()
+    yaml::read(text, PhantomData::<IgnoredAny>).is_ok()
 }
 
 /// What was skipped in one file. Its size is bounded, regardless of the number of errors.

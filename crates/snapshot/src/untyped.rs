@@ -1,10 +1,8 @@
 //! Decides whether a document without a `kind` is unrelated data. Many error messages are valid YAML or JSON.
 
-use std::marker::PhantomData;
-
 use serde_json::Value;
 
-use crate::full_yaml;
+use crate::yaml::{self, RepeatedField};
 
 /// Maximum size of an error message. Larger documents are not parsed again.
 const MAX_MESSAGE_BYTES: usize = 16 << 10;
@@ -23,7 +21,7 @@ pub fn is_unrelated_data(text: &str) -> bool {
         return true;
     }
 
-    let fields = match full_yaml::read_erased(text, PhantomData::<Value>) {
+    let fields = match yaml::to_value(text, RepeatedField::Replaces) {
         Ok(Value::Object(fields)) => fields,
         Ok(value) => return !is_sentence(&value),
         Err(_) => return false,

@@ -267,7 +267,7 @@ impl Findings {
     }
 
     /// Records a finding about a file, without marking the input as incomplete.
-    pub(super) fn describe_file(
+    fn describe_file(
         &mut self,
         finding: Finding,
         file: &str,

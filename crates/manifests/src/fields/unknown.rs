@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::path::{Path, Step};
+use super::{Path, Step};
 use super::schema::Schema;
 
 /// Maximum number of unknown fields that are recorded for one object.

@@ -9,9 +9,8 @@ use super::{CLOSING_LINE, LOG_START};
 use crate::decode::type_of;
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
-use crate::plain::block_line_has_content;
 use crate::stray_lines;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::text::Text;
 
 /// Reads the document that starts on the current line.
@@ -260,11 +259,20 @@ fn block_end(
         }
 
         let line = text.rest().get(offset..).unwrap_or_default();
-        if line.is_empty() || block_line_has_content(line, min_indent, is_list).is_none() {
+        if line.is_empty() || !is_in_block(line, min_indent, is_list) {
             return Ok(offset);
         }
         offset = text.line_end(offset)?;
     }
+}
+
+/// Returns whether the first line of `text` is blank, a comment, or part of the block that [`block_end`] describes.
+fn is_in_block(text: &[u8], min_indent: usize, is_list: bool) -> bool {
+    let Some(column) = text.iter().take(min_indent).position(|byte| *byte != b' ') else {
+        return true;
+    };
+    let is_outer_item = is_list && column + 1 == min_indent && is_item(text, column);
+    is_outer_item || matches!(text[column], b'\n' | b'\r' | b'#')
 }
 
 /// Returns the document's first key if it is `apiVersion` or `kind`.

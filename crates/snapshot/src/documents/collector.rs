@@ -17,7 +17,7 @@ use crate::related::Related;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::text::Text;
 use crate::untyped::is_unrelated_data;
 use crate::warnings::InputWarning;
@@ -68,8 +68,6 @@ pub(crate) struct FileState {
     /// Number of objects and lists whose kind is stated or inferred, including ignored ones.
     pub(crate) objects: usize,
     pub(crate) skipped: Skipped,
-    /// The first single line between documents, such as a shell prompt. It hides no object.
-    pub(crate) stray_line: Option<LineError>,
     /// The line of the first document that is neither an object nor unrelated data.
     pub(crate) message_line: Option<u64>,
     /// Whether a YAML object ended without a line feed, which is the only sign that such input is truncated.
@@ -236,7 +234,7 @@ impl Collector {
         self.add_object(text, syntax, read_as, line)?;
         let was_skipped = self.file.skipped.object_count != skipped_before;
 
-        // The fast parser does not validate the fields and objects that it skips.
+        // An object of an ignored kind was not parsed.
         let needs_validation =
             self.file.may_be_truncated && syntax == Syntax::Block && !was_skipped;
         if !needs_validation {

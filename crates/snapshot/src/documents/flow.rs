@@ -8,7 +8,7 @@ use self::scan::Scan;
 use super::collector::{Collector, ListReader};
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::text::Text;
 
 /// Maximum number of bytes to search for the end of an object by its indentation.

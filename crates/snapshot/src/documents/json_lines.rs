@@ -6,7 +6,7 @@ use crate::batch::Batch;
 use crate::decode::{TYPE_PREFIX, leading_type};
 use crate::error::LineError;
 use crate::kinds::ReadAs;
-use crate::syntax::Syntax;
+use crate::value::Syntax;
 use crate::text::Text;
 
 /// Reads up to the first text that is not a cluster object which starts with its type.

@@ -1,13 +1,12 @@
 //! Proves that a file which is not read cannot define or change a workload, a budget or an autoscaler.
 
 use std::collections::{BTreeMap, HashSet};
-use std::marker::PhantomData;
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::Value;
 
 use super::template;
-use crate::full_yaml;
+use crate::yaml::{self, RepeatedField};
 use crate::source::{InputFile, Source};
 
 /// Kinds that neither create pods nor limit evictions, and the kinds that their fields refer to.
@@ -116,7 +115,8 @@ pub(super) fn is_plain_fleet_bundle(path: &Path) -> bool {
 /// Returns the fields of a YAML file, unless one of them is not `allowed`.
 fn fields_if_all_in(path: &Path, allowed: &[&str]) -> Option<BTreeMap<String, Value>> {
     let text = text_of(path)?;
-    let fields = full_yaml::read_erased(&text, PhantomData::<BTreeMap<String, Value>>).ok()?;
+    let document = yaml::to_value(&text, RepeatedField::Replaces).ok()?;
+    let fields = serde_json::from_value::<BTreeMap<String, Value>>(document).ok()?;
     let is_allowed = fields.keys().all(|key| allowed.contains(&key.as_str()));
     is_allowed.then_some(fields)
 }

@@ -1,19 +1,20 @@
-//! The path of a field, and its line in the manifest's text.
+//! The path of a field, and its line in the text.
 
 use std::fmt;
 
-use belay_snapshot::parsing::full_yaml;
 use serde::Deserializer;
 use serde::de::{
     DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
 };
 
+use crate::yaml;
+
 /// A path such as `spec.containers[0].name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Path(pub(super) Vec<Step>);
+pub struct Path(pub Vec<Step>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     Key(String),
     Index(usize),
 }
@@ -32,13 +33,13 @@ impl fmt::Display for Path {
 }
 
 impl Path {
-    pub(crate) fn is_root(&self) -> bool {
+    pub fn is_root(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the 1-based line of the field in `text`, or 1 if the text does not contain the field.
-    pub(crate) fn line_in(&self, text: &str) -> u64 {
-        full_yaml::read(text, FailAt(&self.0))
+    pub fn line_in(&self, text: &str) -> u64 {
+        yaml::read(text, FailAt(&self.0))
             .err()
             .map_or(1, |error| error.line)
     }
