@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use belay_cluster::client::parsers;
 use http::Uri;
-use serde_json::{Value, json};
 
 use super::{assert_one_line, split_first_line, text, utf16};
 
@@ -22,7 +20,6 @@ pub fn check(data: &[u8]) -> Option<&'static str> {
             kubeconfig(bytes)
         }
         ("proxy", bytes) => proxy(text(bytes)?),
-        ("claims", bytes) => claims(bytes),
         ("exec", bytes) => exec_output(bytes),
         _ => None,
     }
@@ -33,10 +30,10 @@ fn check_error(error: &str) {
     assert!(!error.contains(SECRET), "{error}");
 }
 
-/// Checks that paths are resolved, and that saving an OIDC token succeeds and changes nothing else.
+/// Checks that paths are resolved.
 fn kubeconfig(bytes: &[u8]) -> Option<&'static str> {
     let dir = Path::new("/kube");
-    let mut config = parsers::kubeconfig(bytes, dir)
+    let config = parsers::kubeconfig(bytes, dir)
         .inspect_err(|error| check_error(error))
         .ok()?;
     let clusters = config
@@ -55,21 +52,7 @@ fn kubeconfig(bytes: &[u8]) -> Option<&'static str> {
     {
         assert!(Path::new(path).has_root(), "{path:?}");
     }
-    let user = config.auth_infos.first_mut()?;
-    let Some(provider) = user.auth_info.as_mut()?.auth_provider.as_mut() else {
-        return Some("kubeconfig");
-    };
-    provider
-        .config
-        .insert("id-token".to_owned(), "new".to_owned());
-    let saved =
-        parsers::with_id_token(bytes, &user.name, "new").expect("a valid kubeconfig can be saved");
-    assert_eq!(
-        parsers::kubeconfig(saved.as_bytes(), dir).map(|saved| json!(saved)),
-        Ok(json!(config)),
-        "{saved}"
-    );
-    Some("rewrite")
+    Some("kubeconfig")
 }
 
 /// Reads three lines: a server, a proxy URL and `NO_PROXY`. Checks that the entries of `NO_PROXY` are independent, and
@@ -101,26 +84,6 @@ fn proxy(text: &str) -> Option<&'static str> {
     );
     assert_eq!(select(shown, no_proxy).as_ref(), Ok(&selected));
     Some("proxy")
-}
-
-/// Checks that a token's expiry is the `exp` of its claims, with or without base64 padding.
-fn claims(bytes: &[u8]) -> Option<&'static str> {
-    assert!(
-        text(bytes)
-            .and_then(parsers::token_expiry)
-            .is_none_or(f64::is_finite)
-    );
-    let expected = serde_json::from_slice::<Value>(bytes)
-        .ok()
-        .and_then(|claims| claims["exp"].as_f64());
-    for padding in ["", "=="] {
-        let token = format!(
-            "header.{}{padding}.signature",
-            BASE64_URL_SAFE_NO_PAD.encode(bytes)
-        );
-        assert_eq!(parsers::token_expiry(&token), expected);
-    }
-    expected.map(|_| "claims")
 }
 
 /// Checks that an accepted ExecCredential has a credential.

@@ -342,7 +342,6 @@ fn connection(repository: &Path) -> io::Result<Vec<String>> {
             "proxy\n{url}\nme:hunter2@proxy.example:1\n*.example:443, 10.0.0.0/8,[fd00::1]:1"
         ));
     }
-    all.push("claims\n{\"exp\": 1800000000}".to_owned());
     all.push(
         "exec\n{\"status\": {\"token\": \"hunter2\", \"expirationTimestamp\": \"2027-01-01T00:00:00Z\"}}".to_owned(),
     );

@@ -122,7 +122,7 @@ fn seeds_reach_every_parser() {
         outcomes("prices", fuzz::prices::check),
         ["metrics", "table"].into()
     );
-    let connection = ["claims", "direct", "exec", "kubeconfig", "proxy", "rewrite"];
+    let connection = ["direct", "exec", "kubeconfig", "proxy"];
     assert_eq!(
         outcomes("connection", fuzz::connection::check),
         connection.into()

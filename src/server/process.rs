@@ -115,7 +115,7 @@ impl Process {
             ..
         } = startup;
         let index = index.with_controller(WorkloadKey::for_controller(&config, &options.namespace));
-        let client = client::connect().await?;
+        let client = client::connect()?;
         let settings = Settings::from_config(&config, &options.namespace);
         let settings = Arc::new(ArcSwap::from_pointee(settings));
 

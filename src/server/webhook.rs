@@ -99,8 +99,8 @@ async fn serve(
     }
 
     // A connection is driven by the runtime that opened it, so live reads need a separate client from the watches.
-    let live_client = client::connect().await?;
-    let fallback_client = client::connect_unpooled().await?;
+    let live_client = client::connect()?;
+    let fallback_client = client::connect_unpooled()?;
     let live = LiveReader::new(live_client.clone(), process.resources.clone())
         .with_fallback(fallback_client);
 

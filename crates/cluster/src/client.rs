@@ -1,4 +1,7 @@
 //! Construction of the Kubernetes client.
+//!
+//! kube provides the configuration, TLS and the layers. `ClientBuilder::try_from` is not used, because it has no TCP
+//! keep-alive and no SOCKS5 password, and its retries repeat evictions (kube-client 5.3, `client/builder.rs`).
 
 mod config;
 mod credentials;
@@ -7,11 +10,10 @@ mod error_page;
 mod exec;
 mod gzip;
 mod kubeconfig;
-mod oidc;
+mod login;
 #[cfg(any(test, feature = "testing"))]
 pub mod parsers;
 mod proxy;
-mod relogin;
 mod retry;
 mod transport;
 
@@ -24,14 +26,11 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::client::{AuthError, ConfigExt as _};
 use kube::{Api, Client, Config};
-use tower::filter::AsyncFilterLayer;
 use tower::retry::Retry;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 pub use self::config::ClientConfig;
-use self::credentials::{Certificate, Renewable};
 pub use self::error::{ClientError, root_cause};
-use self::oidc::{Oidc, OidcError};
 pub use self::proxy::{InvalidProxy, ProxyEnvironment};
 use self::proxy::{Proxy, ProxyError};
 use self::retry::RetriedReads;
@@ -79,22 +78,22 @@ pub fn includes_remedy(error: &kube::Error) -> bool {
     let kube::Error::Service(cause) = error else {
         return false;
     };
-    cause.is::<ProxyError>() || cause.is::<OidcError>() || cause.is::<ClientError>()
+    cause.is::<ProxyError>() || cause.is::<ClientError>()
 }
 
 /// Creates a client for the webhook and the controller, which detects silent connections and does not retry.
-pub async fn connect() -> Result<Client, ClientError> {
-    let config = ClientConfig::load(None, None).await?;
+pub fn connect() -> Result<Client, ClientError> {
+    let config = ClientConfig::load(None, None)?;
     let proxies = ProxyEnvironment::from_process();
     for_server(&config, &proxies, Connections::default())
 }
 
 /// Like [`connect`], but the client opens a new connection for every request.
-pub async fn connect_unpooled() -> Result<Client, ClientError> {
+pub fn connect_unpooled() -> Result<Client, ClientError> {
     let mut connections = Connections::default();
     connections.pool.pool_max_idle_per_host(0);
 
-    let config = ClientConfig::load(None, None).await?;
+    let config = ClientConfig::load(None, None)?;
     for_server(&config, &ProxyEnvironment::from_process(), connections)
 }
 
@@ -104,7 +103,7 @@ pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Clie
     Ok(cli_client(transport, config))
 }
 
-/// Like [`for_cli`], but the client also detects silent connections, and uses a new login from the kubeconfig.
+/// Like [`for_cli`], but the client also detects silent connections.
 pub fn for_long_run(
     config: &ClientConfig,
     proxies: &ProxyEnvironment,
@@ -112,9 +111,7 @@ pub fn for_long_run(
     let mut connections = Connections::default();
     detect_silent_peers(&mut connections.tcp);
 
-    let proxies = proxies.clone();
-    let connect = move |config: &ClientConfig| api_transport(config, &proxies, connections.clone());
-    let transport = relogin::transport(with_compression(config), connect)?;
+    let transport = api_transport(&with_compression(config), proxies, connections)?;
     Ok(cli_client(transport, config))
 }
 
@@ -169,55 +166,27 @@ fn api_transport(
     connections: Connections,
 ) -> Result<Transport, ClientError> {
     // Some clusters inject proxy variables into every pod. That proxy is meant for external traffic, so admission and
-    // the chart's hooks must not depend on it to reach the API server.
-    let is_in_cluster = config.user.is_none();
-    let proxies = if is_in_cluster {
-        &ProxyEnvironment::default()
-    } else {
-        proxies
-    };
+    // the chart's hooks must not depend on it to reach the API server. kube renews a ServiceAccount's token.
+    if config.origin.is_none() {
+        return layered_transport(&config.kube, connections, None);
+    }
+
     let proxy = proxies.select(&config.kube.cluster_url, config.proxy_url.as_deref())?;
-    let oidc = Oidc::new(config, proxies);
-
-    let mut kube = config.kube.clone();
-    let user_agent = HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")));
-    kube.headers.push((USER_AGENT, user_agent));
-
-    let renewable = if is_in_cluster {
-        None
-    } else if let Some(provider) = &kube.auth_info.auth_provider {
-        credentials::check_provider(provider).map_err(ClientError::Credentials)?;
-        None
-    } else {
-        Renewable::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?
-    };
-    kubeconfig::check_identity_files(&kube.auth_info)?;
-
-    let transport = layered_transport(&kube, oidc, connections.clone(), proxy.clone())?;
-    let Some(renewable) = renewable else {
-        return Ok(transport);
-    };
-
-    let connect = move |certificate: &Certificate| {
-        let mut kube = kube.clone();
-        certificate.add_to(&mut kube.auth_info);
-        layered_transport(&kube, None, connections.clone(), proxy.clone())
-    };
-    Ok(renewable.authenticate(transport, Box::new(connect)))
+    login::transport(config, move |kube| {
+        kubeconfig::check_identity_files(&kube.auth_info)?;
+        layered_transport(kube, connections.clone(), proxy.clone())
+    })
 }
 
-/// Creates a transport with the credentials that `oidc` or kube's own layer provides.
+/// Creates a transport with kube's layers.
 fn layered_transport(
     kube: &Config,
-    oidc: Option<Oidc>,
     connections: Connections,
     proxy: Option<Proxy>,
 ) -> Result<Transport, ClientError> {
-    let other_credentials = if oidc.is_some() {
-        None
-    } else {
-        kube.auth_layer()?
-    };
+    let mut kube = kube.clone();
+    let user_agent = HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")));
+    kube.headers.push((USER_AGENT, user_agent));
 
     let service = ServiceBuilder::new()
         .map_err(|error: BoxError| match error.downcast::<AuthError>() {
@@ -225,10 +194,9 @@ fn layered_transport(
             Err(other) => other,
         })
         .layer(kube.base_uri_layer())
-        .option_layer(oidc.map(AsyncFilterLayer::new))
-        .option_layer(other_credentials)
+        .option_layer(kube.auth_layer()?)
         .layer(kube.extra_headers_layer()?)
-        .service(connections.transport(kube, proxy)?);
+        .service(connections.transport(&kube, proxy)?);
     Ok(Transport::new(service))
 }
 

@@ -124,7 +124,7 @@ impl Access {
         let wrapped = base64(key).as_str().unwrap_or_default().replace('L', "\nL");
         let gcp = json!({"name": "gcp", "config": {"cmd-path": "false", "cmd-args": PLANTED, "token-key": "{.a}"}});
         let raw = json!({"name": "gcp", "config": {"cmd-path": "echo", "cmd-args": PLANTED}});
-        let oidc = json!({"name": "oidc", "config": {"id-token": PLANTED, "refresh-token": PLANTED, "client-secret": PLANTED}});
+        let oidc = json!({"name": "oidc", "config": {"refresh-token": PLANTED, "client-secret": PLANTED}});
         vec![
             (
                 "certificate files",
@@ -237,9 +237,9 @@ impl Access {
                 Err("needs token-key"),
             ),
             (
-                "incomplete OIDC",
+                "OIDC without a token",
                 json!({"auth-provider": oidc}),
-                Err("client-id is not set"),
+                Err("run any kubectl command"),
             ),
             (
                 "user of the wrong type",

@@ -1,13 +1,9 @@
-//! Loads the address, certificates and credentials of a cluster from a kubeconfig.
-//!
-//! kube's loader is not used. It compares `NO_PROXY` with the address of the proxy instead of the server, applies it to
-//! `proxy-url`, and fails on values that kubectl accepts, such as a trailing comma.
+//! Selects the cluster and the user of a kubeconfig, from which kube loads its configuration.
 
 use std::path::{Path, PathBuf};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kube::Config;
-use kube::config::{AuthInfo, Cluster, Context, Kubeconfig, KubeconfigError, LoadDataError};
+use kube::config::{AuthInfo, Context, Kubeconfig, KubeconfigError};
 
 use super::error::ClientError;
 use super::kubeconfig::Files;
@@ -15,29 +11,27 @@ use super::kubeconfig::Files;
 /// Everything that is needed to connect to one cluster.
 #[derive(Clone)]
 pub struct ClientConfig {
-    /// The server, certificates, credentials and timeouts. Its `proxy_url` and `default_retry` are not used.
+    /// The server, certificates, credentials and timeouts. Its `default_retry` is not used.
     pub kube: Config,
     /// The cluster's `proxy-url`.
     pub(super) proxy_url: Option<String>,
     /// `None` for the in-cluster configuration.
-    pub(super) user: Option<UserEntry>,
+    pub(super) origin: Option<Origin>,
 }
 
-/// The location of a user's credentials.
+/// Where a configuration was read from.
 #[derive(Clone, Debug)]
-pub(super) struct UserEntry {
-    pub(super) name: String,
-    /// The context that has selected the user.
+pub(super) struct Origin {
     context: String,
     /// The kubeconfig files, in order of precedence.
-    pub(super) files: Vec<PathBuf>,
+    files: Vec<PathBuf>,
 }
 
 impl ClientConfig {
     /// Loads `file` or the default kubeconfig, and selects `context` or the current context. Uses the pod's
     /// ServiceAccount if neither argument is set and the default kubeconfig configures no cluster.
-    pub async fn load(file: Option<&Path>, context: Option<&str>) -> Result<Self, ClientError> {
-        Self::from_files(&Files::new(file), context, || Config::incluster().ok()).await
+    pub fn load(file: Option<&Path>, context: Option<&str>) -> Result<Self, ClientError> {
+        Self::from_files(&Files::new(file), context, || Config::incluster().ok())
     }
 
     /// Returns the namespace of the context that [`Self::load`] selects, even if its cluster or its user is unusable.
@@ -48,7 +42,7 @@ impl ClientConfig {
         Some(namespace.unwrap_or_else(|| "default".to_owned()))
     }
 
-    pub(super) async fn from_files(
+    pub(super) fn from_files(
         files: &Files,
         context: Option<&str>,
         in_cluster: impl FnOnce() -> Option<Config>,
@@ -60,27 +54,25 @@ impl ClientConfig {
             return Ok(Self {
                 kube,
                 proxy_url: None,
-                user: None,
+                origin: None,
             });
         };
 
         let selected = select_context(&kubeconfig, files, context)?;
         let name = context.or(kubeconfig.current_context.as_deref());
         let name = name.unwrap_or_default().to_owned();
-        Self::from_context(kubeconfig, name, selected, files)
-            .await
+        Self::from_context(kubeconfig, name, &selected, files)
             .map_err(|error| files.error(error.to_string()))
     }
 
     /// Returns this configuration with the credentials that its context has now, unless that has none, or another
     /// server.
-    pub(super) async fn with_current_login(&self) -> Option<Self> {
-        let user = self.user.as_ref()?;
+    pub(super) fn with_current_login(&self) -> Option<Self> {
+        let origin = self.origin.as_ref()?;
         // A pipe can be read only once.
-        let paths = user.files.iter().filter(|path| path.is_file());
+        let paths = origin.files.iter().filter(|path| path.is_file());
         let files = Files::Listed(paths.cloned().collect());
-        let current = Self::from_files(&files, Some(&user.context), || None)
-            .await
+        let current = Self::from_files(&files, Some(&origin.context), || None)
             .inspect_err(|error| tracing::debug!(%error, "cannot read the kubeconfig again"))
             .ok()
             .filter(|current| current.has_credentials() && current.has_server_of(self))?;
@@ -92,7 +84,6 @@ impl ClientConfig {
             renewed.kube.auth_info.impersonate = before.impersonate;
             renewed.kube.auth_info.impersonate_groups = before.impersonate_groups;
         }
-        renewed.user = current.user;
         Some(renewed)
     }
 
@@ -113,55 +104,43 @@ impl ClientConfig {
             && self.proxy_url == other.proxy_url
     }
 
-    async fn from_context(
-        kubeconfig: Kubeconfig,
+    fn from_context(
+        mut kubeconfig: Kubeconfig,
         context_name: String,
-        context: Context,
+        context: &Context,
         files: &Files,
     ) -> Result<Self, KubeconfigError> {
         let cluster = kubeconfig
             .clusters
-            .into_iter()
+            .iter_mut()
             .find(|named| named.name == context.cluster)
-            .and_then(|named| named.cluster)
-            .ok_or(KubeconfigError::LoadClusterOfContext(context.cluster))?;
-        let server = cluster
-            .server
-            .as_deref()
-            .ok_or(KubeconfigError::MissingClusterUrl)?;
-
-        let mut kube = server_config(server, &cluster).await?;
-        if let Some(namespace) = context.namespace.filter(|namespace| !namespace.is_empty()) {
-            kube.default_namespace = namespace;
+            .and_then(|named| named.cluster.as_mut());
+        let mut proxy_url = None;
+        if let Some(cluster) = cluster {
+            cluster.server = cluster.server.as_deref().map(server_url);
+            proxy_url.clone_from(&cluster.proxy_url);
         }
 
-        // As in kubectl, a user that does not exist has no credentials.
-        let name = context.user.unwrap_or_default();
-        let user = kubeconfig
-            .auth_infos
-            .into_iter()
-            .find(|named| named.name == name);
-        let auth_info = user.and_then(|named| named.auth_info).unwrap_or_default();
+        kubeconfig.current_context = Some(context_name.clone());
+        let mut kube = Config::try_from(kubeconfig)?;
+        // The URL can have a password, and `proxy.rs` selects the proxy.
+        kube.proxy_url = None;
+        if kube.default_namespace.is_empty() {
+            "default".clone_into(&mut kube.default_namespace);
+        }
         // kubectl sends credentials only over TLS (client-go, `tools/clientcmd/client_config.go`).
-        kube.auth_info = if kube.cluster_url.scheme_str() == Some("https") {
-            auth_info
-        } else {
-            impersonation(auth_info)
-        };
-        if let Some(exec) = &mut kube.auth_info.exec
-            && exec.provide_cluster_info
-        {
-            exec.cluster = Some((&cluster).try_into()?);
+        if kube.cluster_url.scheme_str() != Some("https") {
+            kube.auth_info = impersonation(kube.auth_info);
         }
 
+        let origin = Origin {
+            context: context_name,
+            files: files.paths().to_vec(),
+        };
         Ok(Self {
             kube,
-            proxy_url: cluster.proxy_url,
-            user: Some(UserEntry {
-                name,
-                context: context_name,
-                files: files.paths().to_vec(),
-            }),
+            proxy_url,
+            origin: Some(origin),
         })
     }
 }
@@ -175,24 +154,6 @@ fn impersonation(user: AuthInfo) -> AuthInfo {
         impersonate_user_extra: user.impersonate_user_extra,
         ..AuthInfo::default()
     }
-}
-
-/// Returns a configuration with the address and the TLS settings of a cluster, but without credentials.
-async fn server_config(server: &str, cluster: &Cluster) -> Result<Config, KubeconfigError> {
-    let url = server_url(server)
-        .parse()
-        .map_err(KubeconfigError::ParseClusterUrl)?;
-
-    let mut kube = Config::new(url);
-    kube.root_cert = load_ca(
-        cluster.certificate_authority_data.as_deref(),
-        cluster.certificate_authority.as_deref(),
-    )
-    .await?;
-    kube.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
-    kube.disable_compression = cluster.disable_compression.unwrap_or(false);
-    kube.tls_server_name.clone_from(&cluster.tls_server_name);
-    Ok(kube)
 }
 
 /// Adds the default scheme to a server's address, and removes the user and password. The HTTP client does not send
@@ -246,29 +207,3 @@ fn select_context(
     })
 }
 
-/// Returns the DER certificates of a PEM bundle in base64 or in a file, or `None` if neither is set.
-pub(super) async fn load_ca(
-    data: Option<&str>,
-    file: Option<&str>,
-) -> Result<Option<Vec<Vec<u8>>>, KubeconfigError> {
-    let data = data.filter(|data| !data.is_empty());
-    let file = file.filter(|file| !file.is_empty());
-    let bundle = match (data, file) {
-        (Some(data), _) => BASE64_STANDARD
-            .decode(data.replace(['\r', '\n'], ""))
-            .map_err(LoadDataError::DecodeBase64),
-        (None, Some(file)) => tokio::fs::read(file)
-            .await
-            .map_err(|error| LoadDataError::ReadFile(error, file.into())),
-        (None, None) => return Ok(None),
-    };
-    let bundle = bundle.map_err(KubeconfigError::LoadCertificateAuthority)?;
-
-    let blocks = pem::parse_many(bundle).map_err(KubeconfigError::ParseCertificates)?;
-    let certificates = blocks
-        .into_iter()
-        .filter(|block| block.tag() == "CERTIFICATE")
-        .map(pem::Pem::into_contents)
-        .collect();
-    Ok(Some(certificates))
-}

@@ -1,6 +1,7 @@
 //! Runs a kubeconfig's exec plugin as client-go does (`plugin/pkg/client/auth/exec`).
 //!
-//! kube's implementation runs the plugin twice. Its errors include the plugin's environment, arguments and output.
+//! kube 5.3 runs the plugin twice, reports a terminal that does not exist, and quotes the plugin's output in its errors
+//! (`client/auth/mod.rs`).
 
 use std::io::IsTerminal as _;
 use std::path::Path;

@@ -264,7 +264,7 @@ fn check_file(field: &str, file: Option<&str>) -> Result<(), ClientError> {
 }
 
 /// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes, and removes the byte order mark.
-pub(super) fn decode(bytes: &[u8]) -> Option<String> {
+fn decode(bytes: &[u8]) -> Option<String> {
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     let is_text = !is_malformed && !text.contains('\0');
     is_text.then(|| text.into_owned())

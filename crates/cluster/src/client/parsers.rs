@@ -4,23 +4,12 @@ use std::path::Path;
 
 use http::Uri;
 use kube::config::Kubeconfig;
-use tower::BoxError;
 
 use super::proxy::{InvalidProxy, ProxyEnvironment};
 
 /// Parses a kubeconfig, and resolves its relative paths against `dir`.
 pub fn kubeconfig(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     super::kubeconfig::parse(bytes, dir)
-}
-
-/// Returns a kubeconfig as it is saved after an OIDC refresh.
-pub fn with_id_token(bytes: &[u8], user: &str, token: &str) -> Result<String, BoxError> {
-    super::oidc::save::with_tokens(bytes, user, vec![("id-token".to_owned(), token.to_owned())])
-}
-
-/// Returns the `exp` claim of an ID token.
-pub fn token_expiry(token: &str) -> Option<f64> {
-    super::oidc::expiry(token)
 }
 
 /// Returns the token or the client key in an exec plugin's output.

@@ -1,7 +1,8 @@
 //! Selects the proxy for a server as kubectl does.
 //!
 //! The rules are those of `golang.org/x/net/http/httpproxy` in Go 1.26. hyper-util's matcher follows curl instead: it
-//! ignores ports and `*.` in `NO_PROXY`, and proxies loopback addresses.
+//! ignores ports and `*.` in `NO_PROXY`, and proxies loopback addresses. kube 5.3 applies `NO_PROXY` to `proxy-url`,
+//! and rejects a trailing comma in it (`config/file_loader.rs`).
 
 use std::fmt;
 use std::net::IpAddr;

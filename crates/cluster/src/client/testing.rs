@@ -56,8 +56,8 @@ pub(super) fn write_kubeconfig(dir: &TempDir, cluster: &Value, user: &Value) -> 
     dir.write("config", &kubeconfig.to_string())
 }
 
-pub(super) async fn load(file: &Path) -> ClientConfig {
-    ClientConfig::load(Some(file), None).await.unwrap()
+pub(super) fn load(file: &Path) -> ClientConfig {
+    ClientConfig::load(Some(file), None).unwrap()
 }
 
 /// Sends a request, and returns the body of the response or the description of the error.

@@ -6,8 +6,8 @@ use super::kubeconfig::Files;
 use super::testing::{Mock, PROXIED_HOST, ca, environment, load, send, write_kubeconfig};
 use super::*;
 
-async fn config(cluster: &Value, user: &Value) -> ClientConfig {
-    load(&write_kubeconfig(&TempDir::new(), cluster, user)).await
+fn config(cluster: &Value, user: &Value) -> ClientConfig {
+    load(&write_kubeconfig(&TempDir::new(), cluster, user))
 }
 
 /// Returns the client of the CLI and the client of the servers.
@@ -30,7 +30,7 @@ async fn requests_use_the_proxy_url_and_its_credentials() {
         let mut cluster = server.cluster();
         cluster["proxy-url"] = format!("{scheme}me:p%40ss@127.0.0.1:{}", proxy.port).into();
         for client in clients(
-            &config(&cluster, &json!({"token": "abc"})).await,
+            &config(&cluster, &json!({"token": "abc"})),
             &environment(&[("NO_PROXY", "*,")]),
         ) {
             assert_eq!(send(&client, "GET").await.as_deref(), Ok("ok"), "{scheme}");
@@ -65,7 +65,7 @@ async fn proxy_error_has_the_proxy_and_a_remedy_but_no_password() {
             let mut cluster = server.cluster();
             cluster["server"] = format!("{scheme}://{PROXIED_HOST}").into();
             cluster["proxy-url"] = proxy_url.into();
-            let client = for_cli(&config(&cluster, &json!({})).await, &variables).unwrap();
+            let client = for_cli(&config(&cluster, &json!({})), &variables).unwrap();
             let error = client.apiserver_version().await.unwrap_err();
             let expected = format!(
                 "cannot reach server.localhost through the proxy http://127.0.0.1:{}: tunnel error: {cause}; check the \
@@ -88,9 +88,9 @@ async fn proxy_variables_are_ignored_with_the_in_cluster_configuration() {
     let server = Mock::api_server().await;
     let mut cluster = server.cluster();
     cluster["server"] = format!("https://{PROXIED_HOST}").into();
-    let kubeconfig = config(&cluster, &json!({})).await;
+    let kubeconfig = config(&cluster, &json!({}));
     let in_cluster = ClientConfig {
-        user: None,
+        origin: None,
         ..kubeconfig.clone()
     };
     // Building a client fails if, and only if, this variable applies.
@@ -113,7 +113,7 @@ async fn only_reads_of_the_cli_are_retried() {
     };
     let server = Mock::server(move |_| throttled().unwrap()).await;
     let [cli, controller] = clients(
-        &config(&server.cluster(), &json!({"token": "abc"})).await,
+        &config(&server.cluster(), &json!({"token": "abc"})),
         &environment(&[]),
     );
     for (client, method, requests) in [
@@ -165,7 +165,7 @@ async fn tls_settings_of_the_kubeconfig_are_used() {
     ] {
         cluster["server"] = server.cluster()["server"].take();
         let client = for_cli(
-            &load(&write_kubeconfig(&dir, &cluster, &json!({}))).await,
+            &load(&write_kubeconfig(&dir, &cluster, &json!({}))),
             &environment(&[]),
         )
         .unwrap();
@@ -185,7 +185,7 @@ async fn exec_plugin_gets_the_cluster_and_provides_the_token() {
     };
     let plugin = r#"case "$KUBERNETES_EXEC_INFO" in *127.0.0.1*) echo '{"status": {"token": "from-plugin"}}';; esac"#;
     let client = for_cli(
-        &config(&server.cluster(), &user(plugin)).await,
+        &config(&server.cluster(), &user(plugin)),
         &environment(&[]),
     )
     .unwrap();
@@ -193,7 +193,7 @@ async fn exec_plugin_gets_the_cluster_and_provides_the_token() {
     assert_eq!(server.take_log(), ["GET /version Bearer from-plugin"]);
 
     let failed = for_cli(
-        &config(&server.cluster(), &user("exit 1")).await,
+        &config(&server.cluster(), &user("exit 1")),
         &environment(&[]),
     );
     assert!(matches!(failed, Err(ClientError::Credentials(_))));
@@ -206,7 +206,7 @@ async fn expired_token_is_renewed_and_a_failed_renewal_shows_no_secret() {
     let credential = |token: &str| json!({"status": {"token": token, "expirationTimestamp": "2000-01-01T00:00:00Z"}});
     let file = dir.write("output", &credential("first").to_string());
     let user = json!({"exec": {"command": "cat", "args": [file]}});
-    let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+    let client = for_cli(&config(&server.cluster(), &user), &environment(&[])).unwrap();
     dir.write("output", &credential("second").to_string());
     send(&client, "GET").await.unwrap();
     assert_eq!(server.take_log(), ["GET /version Bearer second"]);
@@ -225,7 +225,7 @@ async fn token_can_expire_in_the_last_second_of_the_calendar() {
     let server = Mock::api_server().await;
     let status = json!({"status": {"token": "abc", "expirationTimestamp": "9999-12-31T23:59:59Z"}});
     let user = json!({"exec": {"command": "echo", "args": [status.to_string()]}});
-    let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+    let client = for_cli(&config(&server.cluster(), &user), &environment(&[])).unwrap();
     send(&client, "GET").await.unwrap();
     assert_eq!(server.take_log(), ["GET /version Bearer abc"]);
 }
@@ -240,7 +240,6 @@ async fn credentials_need_tls_but_impersonation_does_not() {
         ("127.0.0.1:1", false),
     ] {
         let sent = config(&json!({"server": server}), &user)
-            .await
             .kube
             .auth_info;
         let credentials = [
@@ -261,7 +260,7 @@ async fn requests_have_a_user_agent() {
     })
     .await;
     for client in clients(
-        &config(&server.cluster(), &json!({})).await,
+        &config(&server.cluster(), &json!({})),
         &environment(&[]),
     ) {
         assert_eq!(
@@ -299,7 +298,6 @@ async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
         let own_cluster = || Some(kube::Config::new("https://127.0.0.1:1".parse().unwrap()));
         assert_eq!(
             ClientConfig::from_files(&files, context, own_cluster)
-                .await
                 .is_ok(),
             expected,
             "{files:?}"
@@ -328,7 +326,7 @@ async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
     })
     .await;
     let (mut cluster, proxies) = (server.cluster(), environment(&[]));
-    let [cli, controller] = clients(&config(&cluster, &json!({})).await, &proxies);
+    let [cli, controller] = clients(&config(&cluster, &json!({})), &proxies);
     assert_eq!(send(&cli, "GET").await.unwrap(), "compressed");
     assert_eq!(send(&controller, "GET").await.unwrap(), "plain");
     assert!(
@@ -339,7 +337,7 @@ async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
     );
 
     cluster["disable-compression"] = true.into();
-    let config = config(&cluster, &json!({})).await;
+    let config = config(&cluster, &json!({}));
     assert_eq!(
         send(&for_cli(&config, &proxies).unwrap(), "GET")
             .await
@@ -370,7 +368,7 @@ async fn only_a_401_response_renews_a_token_that_has_not_expired() {
         let issue =
             |token: &str| dir.write("output", &json!({"status": {"token": token}}).to_string());
         let user = json!({"exec": {"command": "cat", "args": [issue("first")]}});
-        let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+        let client = for_cli(&config(&server.cluster(), &user), &environment(&[])).unwrap();
         issue("second");
         for token in ["first", expected] {
             send(&client, "GET").await.unwrap_err();
@@ -398,7 +396,7 @@ async fn secret_in_the_wrong_field_is_not_shown() {
             "cannot start",
         ),
     ] {
-        let error = for_cli(&config(&server.cluster(), &user).await, &environment(&[]))
+        let error = for_cli(&config(&server.cluster(), &user), &environment(&[]))
             .err()
             .unwrap();
         assert!(
@@ -415,7 +413,6 @@ async fn secret_in_the_wrong_field_is_not_shown() {
     ] {
         assert_eq!(
             config(&json!({"server": url}), &json!({}))
-                .await
                 .kube
                 .cluster_url
                 .to_string(),
@@ -448,7 +445,7 @@ async fn error_page_is_omitted_and_retry_after_is_kept() {
         })
         .await;
         for client in clients(
-            &config(&server.cluster(), &json!({})).await,
+            &config(&server.cluster(), &json!({})),
             &environment(&[]),
         ) {
             let result = client

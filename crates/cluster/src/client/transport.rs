@@ -1,7 +1,6 @@
 //! The HTTP connections to one server: TCP, the proxy, TLS and timeouts.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use http::header::InvalidHeaderValue;
 use http::{HeaderValue, Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper_rustls::MaybeHttpsStream;
@@ -123,16 +122,10 @@ fn with_port(server: Uri) -> Uri {
 }
 
 /// Returns the header value for basic authentication (RFC 7617).
-pub(super) fn basic_auth(user: &str, password: &str) -> http::Result<HeaderValue> {
+fn basic_auth(user: &str, password: &str) -> http::Result<HeaderValue> {
     let encoded = BASE64_STANDARD.encode(format!("{user}:{password}"));
     let mut value = HeaderValue::try_from(format!("Basic {encoded}"))?;
     value.set_sensitive(true);
     Ok(value)
 }
 
-/// Returns the header value for a bearer token (RFC 6750).
-pub(super) fn bearer_auth(token: &str) -> Result<HeaderValue, InvalidHeaderValue> {
-    let mut value = HeaderValue::try_from(format!("Bearer {token}"))?;
-    value.set_sensitive(true);
-    Ok(value)
-}
