@@ -169,9 +169,10 @@ impl ConnectArgs {
     }
 
     async fn load(&self) -> anyhow::Result<Box<ClientConfig>> {
-        let mut loaded = Box::new(
-            ClientConfig::load(self.kubeconfig.as_deref(), self.context.as_deref())?,
-        );
+        let mut loaded = Box::new(ClientConfig::load(
+            self.kubeconfig.as_deref(),
+            self.context.as_deref(),
+        )?);
         let config = &mut loaded.kube;
 
         if let Some(user) = &self.user {

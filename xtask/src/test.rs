@@ -2,18 +2,14 @@
 
 mod binaries;
 mod changes;
-mod cpu;
-mod inputs;
 mod processes;
 pub(crate) mod programs;
-mod results;
 mod runner;
-mod schedule;
 mod selection;
 mod stages;
 mod steps;
-mod times;
 
+use std::num::NonZero;
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
@@ -21,12 +17,9 @@ use belay_test_programs::which;
 use clap::Args;
 
 use self::binaries::Binaries;
-use self::results::Results;
 use self::runner::Runner;
-use self::schedule::{Job, Limits};
 use self::selection::{Selected, Selection, SelectionArgs};
 use self::stages::{Stage, Work};
-use self::steps::Step;
 use crate::{packages, workspace};
 
 #[derive(Args)]
@@ -39,18 +32,16 @@ pub(crate) struct TestArgs {
     /// Print the names of the selected stages, and do not run them. With --filter, these are the stages to search.
     #[arg(long)]
     list: bool,
-    /// Schedule the stages for this many cores. The default is all cores.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    cores: Option<u16>,
+    /// Run this many stages concurrently. The default is three for every two cores, because the suites often wait.
+    #[arg(long, short, value_name = "N")]
+    jobs: Option<NonZero<usize>>,
 }
 
 pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
-    let directory = workspace::target_dir()?.join("xtask");
-    let results = Results::open(&directory)?;
     let Selection {
-        mut selected,
+        selected,
         suggested,
-    } = args.selection.select(&results)?;
+    } = args.selection.select()?;
     if args.list {
         for name in selection::stage_names(&selected) {
             println!("{name}");
@@ -58,7 +49,6 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
         return Ok(());
     }
 
-    args.selection.resume(&mut selected, &results)?;
     let started = Instant::now();
     // A filter decides which stages run only after the build.
     ensure_requirements(
@@ -67,17 +57,23 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
             .filter(|selected| selected.is_whole())
             .map(|selected| selected.stage),
     )?;
-    let runner = Runner::new(directory)?;
-    run_stages(&runner, &results, &selected, args)?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let jobs = args.jobs.map_or(cores + cores / 2, usize::from);
+    let runner = Runner::new(
+        workspace::target_dir()?.join("xtask"),
+        jobs,
+        args.keep_going,
+    )?;
+    run_stages(&runner, &selected)?;
+
     let leftover_check = processes::ensure_none_left();
     let time = started.elapsed();
-    let totals = runner.finish(time);
-    print!("{}", times::summary(&totals.times));
+    let totals = runner.finish();
     println!("{} passed, {} failed", totals.passed, totals.failed);
     args.selection.print_skipped();
     if !suggested.is_empty() {
         println!(
-            "the changes can also affect these suites, which did not run:\n    cargo xtask test {}",
+            "these suites test the changed files, and did not run:\n    cargo xtask test {}",
             suggested.join(" ")
         );
     }
@@ -116,63 +112,36 @@ fn ensure_requirements<'a>(stages: impl IntoIterator<Item = &'a Stage>) -> anyho
     })
 }
 
-fn run_stages(
-    runner: &Runner,
-    results: &Results,
-    selected: &[Selected],
-    args: &TestArgs,
-) -> anyhow::Result<()> {
-    let cores = args.cores.map_or_else(
-        || std::thread::available_parallelism().map_or(1, usize::from),
-        usize::from,
-    );
-    let run_phase = |steps: Vec<Step<'_>>, limits: Limits| {
-        let jobs = steps
-            .into_iter()
-            .map(|step| job(runner, results, step))
-            .collect();
-        schedule::run(jobs, limits, &mut cpu::Meter::default(), args.keep_going) || args.keep_going
-    };
+fn run_stages(runner: &Runner, selected: &[Selected]) -> anyhow::Result<()> {
     let (format, others): (Vec<_>, Vec<_>) = selected
         .iter()
         .partition(|one| matches!(one.stage.work, Work::Format));
-    if !run_phase(
-        steps::for_stages(&format, &Binaries::default())?,
-        Limits::fixed(cores),
-    ) {
+    runner.run(steps::for_stages(&format, &Binaries::default())?);
+    if runner.has_stopped() {
         return Ok(());
     }
+
     let Some(binaries) = Binaries::build(&others, runner)? else {
         return Ok(());
     };
     let steps = steps::for_stages(&others, &binaries)?;
     selection::ensure_tests_exist(&others, &steps)?;
     ensure_requirements(steps.iter().map(|step| step.selected.stage))?;
+
     let (unit, rest): (Vec<_>, Vec<_>) = steps
         .into_iter()
         .partition(|step| matches!(step.selected.stage.work, Work::Unit));
-    if !run_phase(unit, Limits::fixed(cores)) {
+    runner.run(unit);
+    if runner.has_stopped() {
         return Ok(());
     }
+
     // The programs are built before the suites start, because a compiler would slow down the control planes.
     if let Some(mut command) = programs::command(rest.iter().map(|step| step.selected))
-        && !runner.prepare(times::PROGRAMS, &mut command)
+        && !runner.prepare("programs", &mut command)
     {
         return Ok(());
     }
-    run_phase(rest, Limits::measured(cores));
+    runner.run(rest);
     Ok(())
-}
-
-fn job<'a>(runner: &'a Runner, results: &'a Results, mut step: Step<'a>) -> Job<'a> {
-    let load = step.load;
-    let run = move || {
-        let outcome = runner.step(step.selected.stage.name, &step.name, &mut step.command);
-        results.record(&step, &outcome);
-        outcome.has_passed
-    };
-    Job {
-        load,
-        run: Box::new(run),
-    }
 }

@@ -7,7 +7,9 @@ use std::cell::RefCell;
 use std::marker::PhantomData;
 
 pub(crate) use belay_snapshot::parsing::InvalidField;
-use belay_snapshot::parsing::{FieldPath as Path, Malformed, RepeatedField, Step, Syntax, from_value, parse};
+use belay_snapshot::parsing::{
+    FieldPath as Path, Malformed, RepeatedField, Step, Syntax, from_value, parse,
+};
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, DeserializeSeed};
 use serde_json::Value;

@@ -11,9 +11,7 @@ pub(crate) struct LenientText(pub(crate) Option<String>);
 
 impl<'de> Deserialize<'de> for LenientText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer
-            .deserialize_any(TextVisitor)
-            .map(Self)
+        deserializer.deserialize_any(TextVisitor).map(Self)
     }
 }
 

@@ -38,4 +38,3 @@ fn has_colored_key(prefix: &[u8]) -> bool {
         .iter()
         .any(|key| memchr::memmem::find(prefix, key.as_bytes()).is_some())
 }
-

@@ -12,8 +12,8 @@ use self::collector::{ListReader, Mark};
 use super::decode::type_of;
 use super::error::{Cause, LineError};
 use super::kinds::TypeMeta;
-use super::value::Syntax;
 use super::text::Text;
+use super::value::Syntax;
 use super::yaml::{self, Part};
 use super::{archive, binary, limits, stray_lines};
 

@@ -20,8 +20,8 @@ use crate::error::{Cause, LineError, ReadError};
 use crate::kinds::TypeMeta;
 use crate::source::{Ignore, InputFile, Source, unsupported};
 use crate::stream::open_text;
-use crate::value::Syntax;
 use crate::text::Text;
+use crate::value::Syntax;
 use crate::warnings::Findings;
 
 /// An object of a manifest.

@@ -37,8 +37,14 @@ pub fn parse(
     // `kubectl get -o kyaml` writes flow-style YAML.
     serde_json::from_str(text).or_else(|error| {
         yaml::to_value(text, repeated_field).map_err(|yaml_error| {
-            if text.trim_start_matches(['{', '[', ' ', '\r', '\n']).starts_with('"') {
-                Malformed::new(error.line().max(1) as u64, yaml::without_location(&error.to_string()))
+            if text
+                .trim_start_matches(['{', '[', ' ', '\r', '\n'])
+                .starts_with('"')
+            {
+                Malformed::new(
+                    error.line().max(1) as u64,
+                    yaml::without_location(&error.to_string()),
+                )
             } else {
                 yaml_error
             }

@@ -267,12 +267,7 @@ impl Findings {
     }
 
     /// Records a finding about a file, without marking the input as incomplete.
-    fn describe_file(
-        &mut self,
-        finding: Finding,
-        file: &str,
-        error: Option<&LineError>,
-    ) {
+    fn describe_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
         let description = match error {
             Some(error) if finding == Finding::Truncated => location(file, error),
             Some(error) => {

@@ -70,7 +70,8 @@ fn too_deep(line: u64) -> Malformed {
 /// Returns the parser's message, unless [invisible whitespace](whitespace_error) explains the error.
 fn syntax_error(text: &str, line: u64, message: &str) -> Malformed {
     let first_line = message.lines().next().unwrap_or_default();
-    whitespace_error(text, line).unwrap_or_else(|| Malformed::new(line, without_location(first_line)))
+    whitespace_error(text, line)
+        .unwrap_or_else(|| Malformed::new(line, without_location(first_line)))
 }
 
 /// Removes ` at line 3, column 5` from the end of a parser's message.
@@ -119,4 +120,3 @@ pub fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::
     })
     .map_err(|error| to_malformed(&error, text))
 }
-

@@ -124,7 +124,8 @@ impl Access {
         let wrapped = base64(key).as_str().unwrap_or_default().replace('L', "\nL");
         let gcp = json!({"name": "gcp", "config": {"cmd-path": "false", "cmd-args": PLANTED, "token-key": "{.a}"}});
         let raw = json!({"name": "gcp", "config": {"cmd-path": "echo", "cmd-args": PLANTED}});
-        let oidc = json!({"name": "oidc", "config": {"refresh-token": PLANTED, "client-secret": PLANTED}});
+        let oidc =
+            json!({"name": "oidc", "config": {"refresh-token": PLANTED, "client-secret": PLANTED}});
         vec![
             (
                 "certificate files",

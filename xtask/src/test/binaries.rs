@@ -9,7 +9,6 @@ use anyhow::{Context as _, bail, ensure};
 use super::runner::Runner;
 use super::selection::Selected;
 use super::stages::{self, Suite, UNIT_TARGETS};
-use super::times;
 use crate::workspace::{self, BELAY_BIN, Executable, Package};
 
 #[derive(Default)]
@@ -43,7 +42,7 @@ impl Binaries {
             cargo.args(["test", "--no-run"]).args(&flags);
             cargo
         };
-        if !runner.prepare(times::BUILD, &mut cargo()) {
+        if !runner.prepare("build", &mut cargo()) {
             return Ok(None);
         }
         // The second call compiles nothing, and reports the paths.

@@ -1,5 +1,5 @@
-//! `cargo xtask programs`: downloads or builds what test stages run. A test run calls it as a process, so that its CPU
-//! time is measured like that of any other step.
+//! `cargo xtask programs`: downloads or builds what test stages run. A test run calls it as a process, so that it has
+//! a log like any other step.
 
 use std::collections::BTreeSet;
 use std::process::Command;

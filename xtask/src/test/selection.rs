@@ -1,21 +1,16 @@
 //! Decides from the flags which stages and tests a run includes.
 
-use std::collections::BTreeSet;
-
 use anyhow::{bail, ensure};
 use belay_test_programs::Need;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::changes::changed_files;
-use super::inputs::{Graph, has_prefix};
-use super::results::Results;
+use super::changes::{affected_packages, changed_files, is_page};
 use super::stages::{self, ORACLES, Run, STAGES, SUITES, Stage, Tier, Work};
 use super::steps::Step;
 use crate::workspace::{self, Package};
 
 #[derive(Args)]
-#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct SelectionArgs {
     /// Run only these stages. --all --list prints their names.
     #[arg(value_delimiter = ',')]
@@ -26,17 +21,12 @@ pub(super) struct SelectionArgs {
     /// Run only the stages that CI runs after the default ones. They need Go, Chromium and the repository's history.
     #[arg(long, conflicts_with_all = ["all", "stages"])]
     extended: bool,
-    /// The release run: every stage, with the newest Kubernetes and the real oracles. It does not repeat a stage that has
-    /// passed with the same inputs.
+    /// The release run: every stage, with the newest Kubernetes and the real oracles.
     #[arg(long)]
     all: bool,
-    /// Run only the quick stages for the changes since this commit or branch, and print the affected suites. With --all
-    /// or --extended, run each of their stages that is affected. It does not repeat a stage that has passed with the same inputs.
-    #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "stages")]
+    /// Run only the quick stages for the changes since this commit or branch, and print the suites that test those files.
+    #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["extended", "all", "stages"])]
     changed: Option<String>,
-    /// Run only the tests that have failed and have not passed since.
-    #[arg(long, conflicts_with_all = ["quick", "extended", "all", "stages", "changed", "filter"])]
-    failed: bool,
     /// Run only the tests whose name contains this text. Can be repeated. Without a stage or another flag, it searches all
     /// end-to-end suites.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
@@ -50,7 +40,7 @@ pub(super) struct SelectionArgs {
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) selected: Vec<Selected>,
-    /// The stages that the changes can affect, but that `--changed` does not run.
+    /// The stages that test the changed files, but that `--changed` does not run.
     pub(super) suggested: Vec<&'static str>,
 }
 
@@ -62,17 +52,8 @@ pub(super) struct Selected {
     pub(super) package: Option<Package>,
     /// Whether it runs as in the release run.
     pub(super) is_release: bool,
-    pub(super) tests: Tests,
-}
-
-/// Which tests of a stage run.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Tests {
-    All,
-    /// The tests whose name contains one of these texts.
-    Containing(Vec<String>),
-    /// The tests with these IDs (see [`Step::ids`]).
-    Failed(BTreeSet<String>),
+    /// If there are any, only the tests whose name contains one of these texts run.
+    pub(super) filter: Vec<String>,
 }
 
 impl Selected {
@@ -82,16 +63,16 @@ impl Selected {
             stage,
             package: None,
             is_release: false,
-            tests: Tests::All,
+            filter: Vec::new(),
         }
     }
 
     /// Returns every stage, with `unit` once for each crate.
-    pub(super) fn every(graph: &Graph) -> Vec<Self> {
+    fn every(packages: &[Package]) -> Vec<Self> {
         let mut every = Vec::new();
         for stage in STAGES {
             if matches!(stage.work, Work::Unit) {
-                every.extend(graph.packages().iter().map(|package| Self {
+                every.extend(packages.iter().map(|package| Self {
                     package: Some(package.clone()),
                     ..Self::whole(stage)
                 }));
@@ -102,25 +83,12 @@ impl Selected {
         every
     }
 
-    /// Returns the name under which its result is stored.
-    pub(super) fn name(&self) -> String {
-        match &self.package {
-            Some(package) => format!("{}-{}", self.stage.name, package.name),
-            None => self.stage.name.to_owned(),
-        }
-    }
-
-    /// Returns the files that can affect its result.
-    pub(super) fn inputs<'a>(
-        &self,
-        graph: &Graph,
-        files: impl Iterator<Item = &'a str>,
-    ) -> Vec<&'a str> {
-        graph.inputs(self.stage, self.package.as_ref(), files)
-    }
-
     pub(super) fn is_whole(&self) -> bool {
-        self.tests == Tests::All
+        self.filter.is_empty()
+    }
+
+    pub(super) fn includes(&self, test: &str) -> bool {
+        self.is_whole() || self.filter.iter().any(|text| test.contains(text))
     }
 
     /// Returns what the stage's tests can request.
@@ -158,7 +126,7 @@ impl SelectionArgs {
         }
     }
 
-    pub(super) fn select(&self, results: &Results) -> anyhow::Result<Selection> {
+    pub(super) fn select(&self) -> anyhow::Result<Selection> {
         stages::ensure_known(self.stages.iter().chain(&self.skip))?;
         // `--skip a b` would otherwise run only `b`.
         if let Some(name) = self
@@ -171,19 +139,19 @@ impl SelectionArgs {
             );
         }
 
-        let mut selection = if self.failed {
-            Selection {
-                selected: failed(results)?,
-                suggested: Vec::new(),
-            }
-        } else if let Some(base) = &self.changed {
-            let files = changed_files(&workspace::root_dir(), base)
-                .inspect_err(|error| eprintln!("treating every file as changed, because {error:#}"))
-                .ok();
-            self.for_changes(results.graph(), files.as_deref())
+        // The oracles would answer from the recordings, and the other tests would compare nothing.
+        ensure!(
+            !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
+            "the release run must compare the generated files; unset UPDATE_GOLDEN"
+        );
+
+        let packages = workspace::packages()?;
+        let mut selection = if let Some(base) = &self.changed {
+            let files = changed_files(&workspace::root_dir(), base)?;
+            self.for_changes(&packages, &files)
         } else {
             Selection {
-                selected: self.by_stage_flags(results.graph()),
+                selected: self.by_stage_flags(&packages),
                 suggested: Vec::new(),
             }
         };
@@ -205,38 +173,7 @@ impl SelectionArgs {
         Ok(selection)
     }
 
-    fn reuses_passes(&self) -> bool {
-        self.all || self.changed.is_some()
-    }
-
-    /// Removes the stages that do not have to be repeated.
-    pub(super) fn resume(
-        &self,
-        selected: &mut Vec<Selected>,
-        results: &Results,
-    ) -> anyhow::Result<()> {
-        // The oracles would answer from the recordings, and the other tests would compare nothing.
-        ensure!(
-            !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
-            "the release run must compare the generated files; unset UPDATE_GOLDEN"
-        );
-        let has_passed =
-            |one: &mut Selected| self.reuses_passes() && one.is_whole() && results.has_passed(one);
-        let passed: Vec<_> = selected
-            .extract_if(.., has_passed)
-            .map(|one| one.name())
-            .collect();
-        if !passed.is_empty() {
-            println!("passed with the same inputs: {}", passed.join(", "));
-            println!(
-                "to repeat these stages, delete {}",
-                results.path().display()
-            );
-        }
-        Ok(())
-    }
-
-    fn by_stage_flags(&self, graph: &Graph) -> Vec<Selected> {
+    fn by_stage_flags(&self, packages: &[Package]) -> Vec<Selected> {
         let run = self.run();
         let searches_all_suites =
             !self.filter.is_empty() && run == Run::Default && self.changed.is_none();
@@ -250,47 +187,33 @@ impl SelectionArgs {
             }
         };
 
-        let mut selected = Selected::every(graph);
+        let mut selected = Selected::every(packages);
         selected.retain(|one| is_wanted(one.stage));
         for one in &mut selected {
             one.is_release = self.all;
-            if !self.filter.is_empty() {
-                one.tests = Tests::Containing(self.filter.clone());
-            }
+            one.filter.clone_from(&self.filter);
         }
         selected
     }
 
-    /// Selects the stages for `--changed`. `files` is `None` if any file can have changed.
-    fn for_changes(&self, graph: &Graph, files: Option<&[String]>) -> Selection {
-        let is_affected = |one: &Selected| {
-            files.is_none_or(|files| {
-                !one.inputs(graph, files.iter().map(String::as_str))
-                    .is_empty()
-            })
-        };
-        let is_subject = |one: &Selected| {
-            files.is_none_or(|files| files.iter().any(|file| has_prefix(file, one.stage.subject)))
-        };
+    /// Selects the stages for `--changed`.
+    fn for_changes(&self, packages: &[Package], files: &[String]) -> Selection {
+        let affected = affected_packages(packages, files);
+        let has_code = !files.iter().all(|file| is_page(file));
 
-        let mut selected = self.by_stage_flags(graph);
-        selected.retain(is_affected);
-        if self.run() == Run::Default {
-            selected.retain(|one| match one.stage.tier {
-                Tier::Quick => true,
-                Tier::Chart => is_subject(one),
-                Tier::Default | Tier::Extended | Tier::Release => false,
-            });
-        }
+        let mut selected = self.by_stage_flags(packages);
+        selected.retain(|one| match (one.stage.tier, &one.package) {
+            (_, Some(package)) => affected.contains(&*package.name),
+            (Tier::Quick, None) => has_code,
+            (Tier::Chart, None) => one.stage.tests_any_of(files),
+            (Tier::Default | Tier::Extended | Tier::Release, None) => false,
+        });
 
-        // Almost every change can affect the release run's stages, which take hours together.
         let running = stage_names(&selected);
         let suggested = STAGES
             .iter()
-            .filter(|stage| stage.tier != Tier::Quick && !running.contains(&stage.name))
-            .map(Selected::whole)
-            .filter(|one| is_affected(one) && (one.stage.tier != Tier::Release || is_subject(one)))
-            .map(|one| one.stage.name)
+            .filter(|stage| stage.tests_any_of(files) && !running.contains(&stage.name))
+            .map(|stage| stage.name)
             .collect();
         Selection {
             selected,
@@ -314,56 +237,18 @@ pub(super) fn stage_names<'a>(
     names
 }
 
-/// Fails if a filter matches no test, or a failed test no longer exists. The run would pass without running them.
+/// Fails if a filter matches no test. The run would pass without running anything.
 pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> anyhow::Result<()> {
-    for one in selected {
-        match &one.tests {
-            Tests::All => {}
-            Tests::Containing(texts) => {
-                for text in texts {
-                    ensure!(
-                        steps
-                            .iter()
-                            .flat_map(|step| &step.tests)
-                            .any(|test| test.contains(text)),
-                        "no test has {text:?} in its name; specify its stage, as in `cargo xtask test unit --filter TEXT`. \
-                         The searched stages are {}",
-                        stage_names(selected.iter().copied()).join(", ")
-                    );
-                }
-            }
-            Tests::Failed(ids) => {
-                let existing: BTreeSet<String> = steps.iter().flat_map(Step::ids).collect();
-                if let Some(missing) = ids.difference(&existing).next() {
-                    bail!(
-                        "the failed test {missing} no longer exists; run `cargo xtask test {}`",
-                        one.stage.name
-                    );
-                }
-            }
-        }
+    for text in selected.iter().flat_map(|one| &one.filter) {
+        let mut tests = steps.iter().flat_map(|step| &step.tests);
+        ensure!(
+            tests.any(|test| test.contains(text)),
+            "no test has {text:?} in its name; specify its stage, as in `cargo xtask test unit --filter TEXT`. The \
+             searched stages are {}",
+            stage_names(selected.iter().copied()).join(", ")
+        );
     }
     Ok(())
-}
-
-fn failed(results: &Results) -> anyhow::Result<Vec<Selected>> {
-    let failed = Selected::every(results.graph())
-        .into_iter()
-        .filter_map(|one| {
-            let failure = results.failure(&one.name())?;
-            Some(Selected {
-                is_release: failure.is_release,
-                tests: Tests::Failed(failure.ids),
-                ..one
-            })
-        });
-    let failed: Vec<_> = failed.collect();
-    ensure!(
-        !failed.is_empty(),
-        "no failed test is recorded in {}; run without --failed",
-        results.path().display()
-    );
-    Ok(failed)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The stages of `cargo xtask test`, with their tiers, inputs and CPU budgets.
+//! The stages of `cargo xtask test`, and what each needs.
 
 use anyhow::bail;
 use belay_test_programs::Need;
@@ -46,22 +46,19 @@ pub(super) struct Stage {
     pub(super) name: &'static str,
     pub(super) tier: Tier,
     pub(super) work: Work,
-    pub(super) inputs: Inputs,
-    /// The prefixes of the files that the stage exists to test. Only a change of these makes `--changed` run a stage
-    /// of [`Tier::Chart`], or suggest one of [`Tier::Release`].
+    /// The prefixes of the files that the stage exists to test. After a change of these, `--changed` runs a stage
+    /// of [`Tier::Chart`], and suggests any other.
     pub(super) subject: &'static [&'static str],
     pub(super) needs: &'static [Need],
     pub(super) needs_root: bool,
     pub(super) package: Option<Package>,
-    /// The CPU-seconds above which a run reports the stage. contributing/development.md states the processor.
-    pub(super) cpu_budget: u64,
 }
 
 #[derive(Debug)]
 pub(super) enum Work {
     Format,
     Lint,
-    /// The unit tests, and the integration tests in [`UNIT_TARGETS`]. Each crate has a separate result.
+    /// The unit tests, and the integration tests in [`UNIT_TARGETS`].
     Unit,
     Doc,
     /// Runs a tool with these arguments.
@@ -69,32 +66,6 @@ pub(super) enum Work {
     Image,
     Suite(Suite),
 }
-
-/// What can change the result of a stage. Its subject, the code of its suite and the crates that the suite links always can.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Inputs {
-    /// The files that can affect a crate's unit tests. They differ by crate.
-    UnitTests,
-    /// Any file except a page of the documentation.
-    Code,
-    /// The code of every crate.
-    Crates,
-    /// The files whose paths have one of these prefixes.
-    Files(&'static [&'static str]),
-    /// The chart and the `belay` binary, except for these crates, which the binary links but the stage does not run.
-    BelayWithout(&'static [&'static str]),
-}
-
-/// The crates that only plans, forecasts, `belay fit` and `belay drain` run. `belay-simulate` is not one of them, because
-/// the policy controller checks quotas with it.
-const SIMULATION: &[&str] = &[
-    "belay-drain",
-    "belay-forecast",
-    "belay-manifests",
-    "belay-planner",
-];
-
-const ALL_OF_BELAY: Inputs = Inputs::BelayWithout(&[]);
 
 /// Tests of one test binary that run in their own process or processes.
 #[derive(Debug)]
@@ -106,12 +77,7 @@ pub(super) struct Suite {
     pub(super) shards: usize,
     /// The number of concurrent tests in each process.
     pub(super) threads: usize,
-    /// The average CPU use of each process, in percent of one core.
-    pub(super) load: usize,
 }
-
-/// The load of work that has no timeouts. It runs at the lowest priority, in the CPU time that the suites leave.
-pub(super) const BACKGROUND: usize = 0;
 
 /// The integration tests that need neither a cluster nor Go.
 pub(super) const UNIT_TARGETS: [&str; 3] = ["seeds", "handshake", "rotation"];
@@ -123,13 +89,10 @@ pub(super) const SUITES: &str = "suites";
 pub(super) const ORACLES: &str = "oracles";
 
 /// The directory of the Helm chart.
-pub(super) const CHARTS: &str = "charts/";
+const CHARTS: &str = "charts/";
 
 /// The chart and its tests.
 const CHART_FILES: &[&str] = &[CHARTS, "tests/chart/"];
-
-/// Some chart tests compare the manual with the chart.
-const CHART_AND_MANUAL: Inputs = Inputs::Files(&[CHARTS, "README.md", "docs/"]);
 
 /// The chart tests that read the manual, and need only Helm.
 const CHART_DOCS: &[&str] = &[
@@ -193,60 +156,43 @@ const KARPENTER_COMPARISONS: &[&str] = &[
     "karpenter::writes::",
 ];
 
-const fn stage(
-    name: &'static str,
-    tier: Tier,
-    cpu_budget: u64,
-    work: Work,
-    inputs: Inputs,
-) -> Stage {
+const fn stage(name: &'static str, tier: Tier, work: Work) -> Stage {
     Stage {
         name,
         tier,
         work,
-        inputs,
         subject: &[],
         needs: &[],
         needs_root: false,
         package: None,
-        cpu_budget,
     }
 }
 
 /// Returns the work of running tests from a binary that has only a few suites.
-const fn tests(binary: &'static str, prefixes: &'static [&'static str], load: usize) -> Work {
+const fn tests(binary: &'static str, prefixes: &'static [&'static str]) -> Work {
     Work::Suite(Suite {
         binary,
         prefixes,
         shards: 1,
         threads: 2,
-        load,
     })
 }
 
-/// Returns an end-to-end suite that runs no crate of [`SIMULATION`].
+/// Returns an end-to-end suite.
 const fn suite(
     name: &'static str,
     tier: Tier,
-    cpu_budget: u64,
     prefixes: &'static [&'static str],
-    sizes: [usize; 3],
+    sizes: [usize; 2],
 ) -> Stage {
-    let [shards, threads, load] = sizes;
+    let [shards, threads] = sizes;
     let work = Work::Suite(Suite {
         binary: SUITES,
         prefixes,
         shards,
         threads,
-        load,
     });
-    stage(
-        name,
-        tier,
-        cpu_budget,
-        work,
-        Inputs::BelayWithout(SIMULATION),
-    )
+    stage(name, tier, work)
 }
 
 /// The licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
@@ -255,16 +201,16 @@ const DENY_CHECKS: Work = Work::Tool(
     &["--workspace", "check", "licenses", "bans", "sources"],
 );
 
-/// The stages after `unit` run concurrently and start in this order, so the longest ones come first. The number after
-/// the tier is the CPU budget. The three numbers of a suite are its shards, threads and load.
+/// The stages after `unit` run concurrently and start in this order, so the longest ones come first. The two
+/// numbers of a suite are its shards and threads.
 pub(super) static STAGES: &[Stage] = &[
-    stage("format", Tier::Quick, 30, Work::Format, Inputs::Code),
-    stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Code),
-    stage("unit", Tier::Quick, 470, Work::Unit, Inputs::UnitTests),
+    stage("format", Tier::Quick, Work::Format),
+    stage("lint", Tier::Quick, Work::Lint),
+    stage("unit", Tier::Quick, Work::Unit),
     // It builds an image, and runs the binary in a chroot.
     Stage {
         package: Some(BUILDAH),
-        ..stage("image", Tier::Release, 4000, Work::Image, ALL_OF_BELAY)
+        ..stage("image", Tier::Release, Work::Image)
     }
     .needs_root()
     .subject(&["Dockerfile", ".dockerignore", "image/"]),
@@ -272,37 +218,28 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "certificate-modes",
         Tier::Release,
-        400,
         &["certificates::"],
-        [1, 2, 80],
+        [1, 2],
     )
     .needs(&[Need::CertManagerCrds])
     .subject(CERTIFICATES),
     suite(
         "certificates",
         Tier::Release,
-        200,
         &["certificates::rotation::"],
-        [1, 1, 40],
+        [1, 1],
     )
     .subject(CERTIFICATES),
-    suite("faults", Tier::Extended, 480, &["faults::"], [2, 1, 30]),
+    stage("oracles", Tier::Extended, tests(ORACLES, &[""])),
+    suite("faults", Tier::Extended, &["faults::"], [2, 1]),
     // Most of its time is spent waiting for deadlines.
-    suite(
-        "differential",
-        Tier::Extended,
-        180,
-        &["differential::"],
-        [1, 1, 50],
-    ),
+    suite("differential", Tier::Extended, &["differential::"], [1, 1]),
     suite(
         "drain-upgrades",
         Tier::Release,
-        90,
         &["differential::drain_command_"],
-        [1, 1, 20],
+        [1, 1],
     )
-    .with_drain()
     .subject(&[
         "tests/suites/differential/agreement.rs",
         "tests/suites/differential/belay_drain.rs",
@@ -310,48 +247,34 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "situations",
         Tier::Release,
-        400,
         &["differential::situation_"],
-        [1, 1, 100],
+        [1, 1],
     )
     .needs(&[Need::KedaCrd])
     .subject(&["tests/suites/differential/situations.rs"]),
     suite(
         "execute-leader",
         Tier::Extended,
-        200,
         &["execute::leader::"],
-        [1, 2, 60],
+        [1, 2],
     )
-    .with_simulation()
     .needs(&[Need::Karpenter]),
-    suite("execute", Tier::Release, 300, &["execute::"], [1, 4, 100])
-        .with_simulation()
+    suite("execute", Tier::Release, &["execute::"], [1, 4])
         .needs(&[Need::Karpenter])
         .subject(EXECUTION),
-    suite("cost", Tier::Release, 300, &["cost::"], [2, 1, 50]).subject(&[
+    suite("cost", Tier::Release, &["cost::"], [2, 1]).subject(&[
         "crates/cluster/src/cache/costs",
         "crates/controllers/src/costs",
         "crates/decide/src/cost",
         "tests/suites/cost",
     ]),
-    suite(
-        "karpenter",
-        Tier::Extended,
-        440,
-        &["karpenter::"],
-        [1, 3, 80],
-    )
-    .with_simulation()
-    .needs(&[Need::Karpenter]),
+    suite("karpenter", Tier::Extended, &["karpenter::"], [1, 3]).needs(&[Need::Karpenter]),
     suite(
         "karpenter-comparisons",
         Tier::Release,
-        260,
         KARPENTER_COMPARISONS,
-        [1, 3, 80],
+        [1, 3],
     )
-    .with_simulation()
     .needs(&[Need::Karpenter])
     .subject(&[
         "crates/decide/src/cost",
@@ -362,14 +285,13 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "karpenter-launches",
         Tier::Release,
-        1100,
         &[
             "karpenter::last_pod::",
             "karpenter::launches::",
             "karpenter::leases::",
             "karpenter::anti_affinity::",
         ],
-        [1, 3, 80],
+        [1, 3],
     )
     .needs(&[Need::Karpenter])
     .subject(&[
@@ -381,102 +303,87 @@ pub(super) static STAGES: &[Stage] = &[
         "tests/suites/karpenter/launches.rs",
         "tests/suites/karpenter/leases.rs",
     ]),
-    suite(
-        "steering",
-        Tier::Release,
-        110,
-        &["execute::several::"],
-        [1, 1, 60],
-    )
-    .with_simulation()
-    .needs(&[Need::Karpenter])
-    .subject(EXECUTION),
-    suite("upgrade", Tier::Release, 100, &["upgrade::"], [1, 1, 100])
+    suite("steering", Tier::Release, &["execute::several::"], [1, 1])
+        .needs(&[Need::Karpenter])
+        .subject(EXECUTION),
+    suite("upgrade", Tier::Release, &["upgrade::"], [1, 1])
         .needs(&[Need::LatestRelease])
         .subject(&["tests/suites/upgrade.rs", "tests/programs/src/released.rs"]),
     suite(
         "timeouts",
         Tier::Release,
-        150,
         &["setbacks::abandoned::"],
-        [1, 7, 25],
+        [1, 7],
     )
     .subject(&["tests/suites/setbacks/abandoned.rs"]),
-    suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100])
+    suite("soak", Tier::Release, &["soak::"], [1, 1])
         .subject(&["tests/src/soak", "tests/suites/soak"]),
-    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80])
-        .with_simulation()
-        .subject(&[
-            "docs/examples/read-only-values.yaml",
-            "docs/examples/snapshot-role.yaml",
-        ]),
+    suite(
+        "cost-order",
+        Tier::Default,
+        &["cost::order::", "cost::bind::"],
+        [1, 1],
+    ),
+    suite("forecast", Tier::Default, &["forecast::"], [1, 2]).subject(&[
+        "crates/forecast/",
+        "docs/examples/read-only-values.yaml",
+        "docs/examples/snapshot-role.yaml",
+    ]),
     suite(
         "prometheus",
         Tier::Release,
-        60,
         &["forecast::served::alerts::"],
-        [1, 1, 60],
+        [1, 1],
     )
-    .with_simulation()
     .needs(&[Need::Prometheus])
     .subject(&[
         "charts/belay/files/alerts.yaml",
         "src/server/forecast",
         "tests/suites/forecast/served",
     ]),
-    suite(
-        "cost-order",
-        Tier::Default,
-        150,
-        &["cost::order::", "cost::bind::"],
-        [1, 1, 50],
-    ),
-    suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]).with_simulation(),
-    suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
-    suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
-    suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
-    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
-        .with_drain()
-        .subject(&[
-            "README.md",
-            "docs/examples/drain-role.yaml",
-            "docs/examples/shop.yaml",
-            "docs/getting-started/quickstart.md",
-            "docs/images/drain-terminal.svg",
-        ]),
-    suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),
-    suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
+    suite("e2e", Tier::Default, &["e2e::"], [1, 4]),
+    suite("security", Tier::Default, &["security::"], [1, 2]),
+    suite("plan", Tier::Default, &["plan::"], [1, 2]),
+    suite("handover", Tier::Extended, &["handover::"], [1, 4]).needs(&[Need::KedaCrd]),
+    suite("drain", Tier::Extended, &["drain::"], [1, 6]).subject(&[
+        "README.md",
+        "crates/drain/",
+        "docs/examples/drain-role.yaml",
+        "docs/examples/shop.yaml",
+        "docs/getting-started/quickstart.md",
+        "docs/images/drain-terminal.svg",
+    ]),
+    suite("recovery", Tier::Extended, &["recovery::"], [1, 7]),
+    suite("detach", Tier::Extended, &["detach::"], [1, 5]),
     suite(
         "default-policy",
         Tier::Extended,
-        260,
         &["default_policy::"],
-        [1, 5, 90],
+        [1, 5],
     ),
     suite(
         "mass-drain",
         Tier::Release,
-        600,
         &["default_policy::load::"],
-        [1, 1, 200],
+        [1, 1],
     )
     .subject(&["tests/suites/default_policy/load.rs"]),
-    suite("busy", Tier::Release, 200, &["busy::"], [1, 1, 50]).subject(&[
+    suite("busy", Tier::Release, &["busy::"], [1, 1]).subject(&[
         "crates/cleanup/",
         "crates/controllers/src/busy",
         "tests/suites/busy/",
     ]),
-    suite("setbacks", Tier::Extended, 160, &["setbacks::"], [1, 4, 70]),
-    suite("install", Tier::Release, 140, &["install::"], [1, 3, 120]).subject(&[
+    suite("setbacks", Tier::Extended, &["setbacks::"], [1, 4]),
+    suite("install", Tier::Release, &["install::"], [1, 3]).subject(&[
         "charts/belay/templates/",
         "crates/cleanup/",
         "tests/suites/install",
     ]),
-    suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
+    suite("rollouts", Tier::Release, &["rollouts::"], [1, 3])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
     // It runs in a separate network namespace.
-    suite("argo-cd", Tier::Release, 300, &["argo_cd::"], [1, 1, 100])
+    suite("argo-cd", Tier::Release, &["argo_cd::"], [1, 1])
         .needs(&[Need::ArgoCd])
         .needs_root()
         .subject(&[
@@ -487,12 +394,11 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "descheduler",
         Tier::Release,
-        100,
         &[
             "handover::evictors::descheduler_",
             "default_policy::descheduler::",
         ],
-        [1, 1, 50],
+        [1, 1],
     )
     .needs(&[Need::Descheduler, Need::KedaCrd])
     .subject(&[
@@ -505,29 +411,25 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "kustomize",
         Tier::Release,
-        60,
         &["install::rendered::kustomize_"],
-        [1, 1, 60],
+        [1, 1],
     )
     .needs(&[Need::NewestKubernetes])
     .subject(&["tests/suites/install/rendered.rs"]),
     suite(
         "oldest-kubernetes",
         Tier::Release,
-        60,
         &["drain::oldest_kubernetes::"],
-        [1, 1, 60],
+        [1, 1],
     )
-    .with_drain()
     .needs(&[Need::OldestKubernetes])
     .subject(&["tests/suites/drain/oldest_kubernetes.rs"]),
     // The harness test enables the EvictionRequest API.
     suite(
         "requests",
         Tier::Release,
-        200,
         &["requests::", "harness::instances::options_reach_"],
-        [1, 4, 80],
+        [1, 4],
     )
     .needs(&[Need::NewestKubernetes])
     .subject(&[
@@ -537,53 +439,22 @@ pub(super) static STAGES: &[Stage] = &[
         "tests/suites/harness/instances.rs",
         "tests/suites/requests",
     ]),
-    suite("harness", Tier::Release, 400, &["harness::"], [1, 3, 100])
+    suite("harness", Tier::Release, &["harness::"], [1, 3])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/src/", "tests/suites/harness"]),
-    stage(
-        "oracles",
-        Tier::Extended,
-        420,
-        tests(ORACLES, &[""], BACKGROUND),
-        Inputs::Files(&[]),
-    ),
-    stage(
-        "chart",
-        Tier::Chart,
-        220,
-        tests("chart", &[""], 120),
-        Inputs::Files(&[CHARTS]),
-    )
-    .subject(CHART_FILES),
-    stage(
-        "chart-live",
-        Tier::Default,
-        140,
-        tests("chart", CHART_LIVE, 120),
-        Inputs::Files(&[CHARTS, "docs/operations/runbooks.md"]),
-    ),
-    stage(
-        "chart-docs",
-        Tier::Chart,
-        20,
-        tests("chart", CHART_DOCS, 120),
-        CHART_AND_MANUAL,
-    )
-    .subject(&[CHARTS, "README.md", "docs/", "tests/chart/"]),
-    stage(
-        "chart-keys",
-        Tier::Release,
-        400,
-        tests("chart", CHART_KEYS, BACKGROUND),
-        Inputs::Files(&[CHARTS]),
-    )
-    .subject(CHART_FILES),
+    stage("chart", Tier::Chart, tests("chart", &[""])).subject(CHART_FILES),
+    stage("chart-live", Tier::Default, tests("chart", CHART_LIVE)),
+    stage("chart-docs", Tier::Chart, tests("chart", CHART_DOCS)).subject(&[
+        CHARTS,
+        "README.md",
+        "docs/",
+        "tests/chart/",
+    ]),
+    stage("chart-keys", Tier::Release, tests("chart", CHART_KEYS)).subject(CHART_FILES),
     stage(
         "chart-oracles",
         Tier::Release,
-        200,
-        tests("chart", CHART_ORACLES, 100),
-        CHART_AND_MANUAL,
+        tests("chart", CHART_ORACLES),
     )
     .needs(&[Need::ChartOracles, Need::CertManagerCrds])
     .subject(&[
@@ -596,37 +467,22 @@ pub(super) static STAGES: &[Stage] = &[
     suite(
         "cost-large",
         Tier::Release,
-        700,
         &["cost::rest::hundred_"],
-        [1, 1, 200],
+        [1, 1],
     )
     .subject(&["tests/suites/cost/rest.rs"]),
-    suite("fit", Tier::Extended, 80, &["fit::"], [1, 2, 70]).with_simulation(),
+    suite("fit", Tier::Extended, &["fit::"], [1, 2]),
     Stage {
         package: Some(CHROMIUM),
-        ..suite("page", Tier::Extended, 20, &["page::"], [1, 1, 100]).with_simulation()
+        ..suite("page", Tier::Extended, &["page::"], [1, 1])
     },
-    stage("doc", Tier::Release, 150, Work::Doc, Inputs::Crates),
-    stage(
-        "deny",
-        Tier::Extended,
-        20,
-        DENY_CHECKS,
-        Inputs::Files(&["deny.toml"]),
-    ),
-    stage(
-        "workflows",
-        Tier::Extended,
-        10,
-        Work::Tool(&ACTIONLINT, &[]),
-        Inputs::Files(&[".github/"]),
-    ),
+    stage("doc", Tier::Release, Work::Doc),
+    stage("deny", Tier::Extended, DENY_CHECKS),
+    stage("workflows", Tier::Extended, Work::Tool(&ACTIONLINT, &[])),
     stage(
         "book",
         Tier::Extended,
-        10,
         Work::Tool(&MDBOOK, &["build", "docs"]),
-        Inputs::Files(&["docs/"]),
     ),
 ];
 
@@ -643,22 +499,6 @@ pub(super) fn ensure_known<'a>(mut given: impl Iterator<Item = &'a String>) -> a
 }
 
 impl Stage {
-    /// Marks an end-to-end suite that can run any part of Belay except `belay drain`.
-    const fn with_simulation(self) -> Self {
-        Self {
-            inputs: Inputs::BelayWithout(&["belay-drain"]),
-            ..self
-        }
-    }
-
-    /// Marks an end-to-end suite that can run any part of Belay.
-    const fn with_drain(self) -> Self {
-        Self {
-            inputs: ALL_OF_BELAY,
-            ..self
-        }
-    }
-
     const fn needs(self, needs: &'static [Need]) -> Self {
         Self { needs, ..self }
     }
@@ -672,6 +512,13 @@ impl Stage {
 
     const fn subject(self, subject: &'static [&'static str]) -> Self {
         Self { subject, ..self }
+    }
+
+    /// Returns whether one of the files is in its [subject](Self::subject).
+    pub(super) fn tests_any_of(&self, files: &[String]) -> bool {
+        files
+            .iter()
+            .any(|file| self.subject.iter().any(|prefix| file.starts_with(prefix)))
     }
 
     /// Returns whether the stage runs a program that only conda-forge provides.

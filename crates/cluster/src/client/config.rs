@@ -206,4 +206,3 @@ fn select_context(
         },
     })
 }
-

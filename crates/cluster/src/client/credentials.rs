@@ -16,7 +16,8 @@ use crate::clock::Clock;
 /// How often a token file is read, as in client-go (`transport/token_source.go`).
 const FILE_LIFETIME: SignedDuration = SignedDuration::from_mins(1);
 
-const RENEW_OIDC: &str = "run any kubectl command to refresh it, or use an exec plugin such as kubelogin";
+const RENEW_OIDC: &str =
+    "run any kubectl command to refresh it, or use an exec plugin such as kubelogin";
 
 /// Makes the user's credentials static, and returns when they expire. A provider takes precedence over the token file,
 /// the file over the token, and any other credentials over the plugin (client-go, `exec.go`, `UpdateTransportConfig`).
@@ -25,7 +26,10 @@ pub(super) fn resolve(user: &mut AuthInfo) -> Result<Option<Timestamp>, String> 
     let token_file = user.token_file.take();
     let plugin = user.exec.take();
 
-    if let Some(provider) = user.auth_provider.take_if(|provider| provider.name == "oidc") {
+    if let Some(provider) = user
+        .auth_provider
+        .take_if(|provider| provider.name == "oidc")
+    {
         return use_id_token(user, &provider);
     }
     if let Some(provider) = &user.auth_provider {
@@ -68,7 +72,10 @@ fn set_token(user: &mut AuthInfo, token: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn use_plugin_output(user: &mut AuthInfo, status: exec::Status) -> Result<Option<Timestamp>, String> {
+fn use_plugin_output(
+    user: &mut AuthInfo,
+    status: exec::Status,
+) -> Result<Option<Timestamp>, String> {
     if let Some(token) = &status.token {
         set_token(user, token)?;
     }
@@ -83,13 +90,19 @@ fn use_id_token(
     user: &mut AuthInfo,
     provider: &AuthProviderConfig,
 ) -> Result<Option<Timestamp>, String> {
-    let Some(token) = provider.config.get("id-token").filter(|token| !token.is_empty()) else {
+    let Some(token) = provider
+        .config
+        .get("id-token")
+        .filter(|token| !token.is_empty())
+    else {
         return Err(format!("the auth-provider has no id-token ({RENEW_OIDC})"));
     };
 
     let expires = expiry(token);
     if expires.is_some_and(|expires| expires <= Clock::wall()) {
-        return Err(format!("the id-token of the auth-provider has expired ({RENEW_OIDC})"));
+        return Err(format!(
+            "the id-token of the auth-provider has expired ({RENEW_OIDC})"
+        ));
     }
     set_token(user, token)?;
     Ok(expires)
@@ -98,7 +111,8 @@ fn use_id_token(
 /// Returns the `exp` claim of a JSON Web Token (RFC 7519).
 fn expiry(token: &str) -> Option<Timestamp> {
     let payload = token.split('.').nth(1)?.trim_end_matches('=');
-    let claims: Value = serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(payload).ok()?).ok()?;
+    let claims: Value =
+        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(payload).ok()?).ok()?;
     Timestamp::from_second(claims["exp"].as_f64()? as i64).ok()
 }
 

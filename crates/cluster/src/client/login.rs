@@ -39,7 +39,8 @@ struct Session {
 impl Session {
     /// Blocks while an exec plugin runs.
     fn start(mut kube: Config, connect: &Connect) -> Result<Self, ClientError> {
-        let expires = credentials::resolve(&mut kube.auth_info).map_err(ClientError::Credentials)?;
+        let expires =
+            credentials::resolve(&mut kube.auth_info).map_err(ClientError::Credentials)?;
         let transport = connect(&kube)?;
         Ok(Self { transport, expires })
     }

@@ -184,11 +184,7 @@ async fn exec_plugin_gets_the_cluster_and_provides_the_token() {
         }})
     };
     let plugin = r#"case "$KUBERNETES_EXEC_INFO" in *127.0.0.1*) echo '{"status": {"token": "from-plugin"}}';; esac"#;
-    let client = for_cli(
-        &config(&server.cluster(), &user(plugin)),
-        &environment(&[]),
-    )
-    .unwrap();
+    let client = for_cli(&config(&server.cluster(), &user(plugin)), &environment(&[])).unwrap();
     send(&client, "GET").await.unwrap();
     assert_eq!(server.take_log(), ["GET /version Bearer from-plugin"]);
 
@@ -239,9 +235,7 @@ async fn credentials_need_tls_but_impersonation_does_not() {
         ("http://127.0.0.1:1", false),
         ("127.0.0.1:1", false),
     ] {
-        let sent = config(&json!({"server": server}), &user)
-            .kube
-            .auth_info;
+        let sent = config(&json!({"server": server}), &user).kube.auth_info;
         let credentials = [
             sent.token.is_some(),
             sent.password.is_some(),
@@ -259,10 +253,7 @@ async fn requests_have_a_user_agent() {
         Response::new(request.headers()["user-agent"].to_str().unwrap().to_owned())
     })
     .await;
-    for client in clients(
-        &config(&server.cluster(), &json!({})),
-        &environment(&[]),
-    ) {
+    for client in clients(&config(&server.cluster(), &json!({})), &environment(&[])) {
         assert_eq!(
             send(&client, "GET").await.unwrap(),
             format!("belay/{}", env!("CARGO_PKG_VERSION"))
@@ -297,8 +288,7 @@ async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
     for (files, context, expected) in table {
         let own_cluster = || Some(kube::Config::new("https://127.0.0.1:1".parse().unwrap()));
         assert_eq!(
-            ClientConfig::from_files(&files, context, own_cluster)
-                .is_ok(),
+            ClientConfig::from_files(&files, context, own_cluster).is_ok(),
             expected,
             "{files:?}"
         );
@@ -444,10 +434,7 @@ async fn error_page_is_omitted_and_retry_after_is_kept() {
                 .unwrap()
         })
         .await;
-        for client in clients(
-            &config(&server.cluster(), &json!({})),
-            &environment(&[]),
-        ) {
+        for client in clients(&config(&server.cluster(), &json!({})), &environment(&[])) {
             let result = client
                 .request_text(http::Request::post("/").body(Vec::new()).unwrap())
                 .await;

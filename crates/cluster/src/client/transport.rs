@@ -128,4 +128,3 @@ fn basic_auth(user: &str, password: &str) -> http::Result<HeaderValue> {
     value.set_sensitive(true);
     Ok(value)
 }
-

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::{Path, Step};
 use super::schema::Schema;
+use super::{Path, Step};
 
 /// Maximum number of unknown fields that are recorded for one object.
 const MAX_UNKNOWN_FIELDS: usize = 20;

@@ -10,8 +10,8 @@ use crate::decode::type_of;
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
 use crate::stray_lines;
-use crate::value::Syntax;
 use crate::text::Text;
+use crate::value::Syntax;
 
 /// Reads the document that starts on the current line.
 pub(super) fn document(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {

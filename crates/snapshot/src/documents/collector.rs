@@ -17,9 +17,9 @@ use crate::related::Related;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
-use crate::value::Syntax;
 use crate::text::Text;
 use crate::untyped::is_unrelated_data;
+use crate::value::Syntax;
 use crate::warnings::InputWarning;
 
 const UNSPLITTABLE_LIST: &str =

@@ -8,8 +8,8 @@ use self::scan::Scan;
 use super::collector::{Collector, ListReader};
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
-use crate::value::Syntax;
 use crate::text::Text;
+use crate::value::Syntax;
 
 /// Maximum number of bytes to search for the end of an object by its indentation.
 const MAX_INDENT_SEARCH: usize = 4 << 20;

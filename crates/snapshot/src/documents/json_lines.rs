@@ -6,8 +6,8 @@ use crate::batch::Batch;
 use crate::decode::{TYPE_PREFIX, leading_type};
 use crate::error::LineError;
 use crate::kinds::ReadAs;
-use crate::value::Syntax;
 use crate::text::Text;
+use crate::value::Syntax;
 
 /// Reads up to the first text that is not a cluster object which starts with its type.
 pub(super) fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {

@@ -6,8 +6,8 @@ use std::path::{Component, Path, PathBuf};
 use serde_json::Value;
 
 use super::template;
-use crate::yaml::{self, RepeatedField};
 use crate::source::{InputFile, Source};
+use crate::yaml::{self, RepeatedField};
 
 /// Kinds that neither create pods nor limit evictions, and the kinds that their fields refer to.
 const HARMLESS_KINDS: &str = "Certificate ClusterIssuer ClusterRole ClusterRoleBinding ClusterSecretStore ConfigMap \

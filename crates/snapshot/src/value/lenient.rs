@@ -86,7 +86,9 @@ impl<'a> Lenient<'a> {
         if let Some(integer) = text.and_then(|text| text.parse().ok()) {
             return Some(integer);
         }
-        self.value.as_i64().or_else(|| self.to_float()?.to_string().parse().ok())
+        self.value
+            .as_i64()
+            .or_else(|| self.to_float()?.to_string().parse().ok())
     }
 
     fn to_float(self) -> Option<f64> {
@@ -100,7 +102,9 @@ impl<'a> Lenient<'a> {
         let fields = self.value.as_object().into_iter().flatten();
         fields
             .map(move |(name, value)| (name.as_str(), self.with(value)))
-            .filter(move |(name, field)| !field.value.is_null() && !self.omitted_fields.contains(name))
+            .filter(move |(name, field)| {
+                !field.value.is_null() && !self.omitted_fields.contains(name)
+            })
     }
 
     fn invalid_type(self, expected: &dyn serde::de::Expected) -> Error {

@@ -259,4 +259,3 @@ impl<'de> Visitor<'de> for JsonWriter<'_> {
         Ok(())
     }
 }
-

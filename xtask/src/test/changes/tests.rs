@@ -37,3 +37,30 @@ fn changes_are_committed_uncommitted_and_untracked_files_since_the_common_ancest
             .starts_with("missing is not a usable base")
     );
 }
+
+#[test]
+fn file_affects_the_unit_tests_of_its_crate_and_of_the_dependents() {
+    let packages = workspace::packages().unwrap();
+    let affected = |file: &str| affected_packages(&packages, &[file.to_owned()]);
+    for (file, expected) in [
+        (
+            "crates/drain/src/run.rs",
+            "belay belay-cleanup belay-drain xtask",
+        ),
+        (
+            "crates/core/src/eviction/tests.rs",
+            "belay belay-core xtask",
+        ),
+        ("xtask/src/test.rs", "belay xtask xtask-cluster"),
+        ("docs/guides/drain.md", "belay xtask"),
+    ] {
+        assert_eq!(affected(file), expected.split(' ').collect(), "{file}");
+    }
+    for file in [
+        "Cargo.lock",
+        "charts/belay/files/presets/a.yaml",
+        "docs/examples/shop.yaml",
+    ] {
+        assert_eq!(affected(file).len(), packages.len(), "{file}");
+    }
+}

@@ -8,18 +8,12 @@ struct Cli {
     selection: SelectionArgs,
 }
 
-/// Selects the stages for a command line, without earlier results.
+/// Selects the stages for a command line.
 fn select(line: &str) -> Result<Vec<Selected>, String> {
     let cli = Cli::try_parse_from(["test"].into_iter().chain(line.split_whitespace()))
         .map_err(|error| error.to_string())?;
-    let directory = std::env::temp_dir().join(format!(
-        "belay-selection-{}-{:?}",
-        std::process::id(),
-        std::thread::current().id()
-    ));
-    let selected = cli.selection.select(&Results::open(&directory).unwrap());
-    std::fs::remove_dir_all(directory).unwrap();
-    selected
+    cli.selection
+        .select()
         .map(|selection| selection.selected)
         .map_err(|error| error.to_string())
 }
@@ -85,8 +79,7 @@ fn unknown_stage_and_empty_selection_are_errors() {
         ("uint", "no stage \"uint\""),
         ("--skip pages", "no stage \"pages\""),
         ("unit --skip unit", "leaves no stage"),
-        ("--failed", "no failed test is recorded"),
-        ("--failed unit", "cannot be used with"),
+        ("--changed no-such-branch", "is not a usable base"),
         ("format --filter a", "--filter applies only to"),
         ("--skip e2e unit", "separate them with commas"),
         ("--filter=", "a value is required"),
@@ -97,100 +90,25 @@ fn unknown_stage_and_empty_selection_are_errors() {
 }
 
 #[test]
-fn commands_of_ci_reuse_no_pass() {
-    for (line, expected) in [
-        ("", false),
-        ("--extended", false),
-        ("faults", false),
-        ("--changed", true),
-        ("--all", true),
+fn changed_runs_only_quick_stages_and_suggests_the_suites_of_the_files() {
+    let packages = workspace::packages().unwrap();
+    for (file, runs, suggests) in [
+        ("crates/drain/src/run.rs", "format lint unit", "drain"),
+        (
+            "crates/webhook-server/src/lib.rs",
+            "format lint unit",
+            "certificate-modes certificates",
+        ),
+        ("docs/guides/drain.md", "unit chart-docs", ""),
+        (
+            "charts/belay/values.yaml",
+            "format lint unit chart chart-docs",
+            "chart-keys chart-oracles",
+        ),
     ] {
-        let cli = Cli::parse_from(["test"].into_iter().chain(line.split_whitespace()));
-        assert_eq!(cli.selection.reuses_passes(), expected, "{line}");
+        let cli = Cli::parse_from(["test", "--changed"]);
+        let selection = cli.selection.for_changes(&packages, &[file.to_owned()]);
+        assert_eq!(stage_names(&selection.selected).join(" "), runs, "{file}");
+        assert_eq!(selection.suggested.join(" "), suggests, "{file}");
     }
-}
-
-#[test]
-fn changed_runs_only_quick_stages_and_suggests_the_affected_suites() {
-    struct Case {
-        line: &'static str,
-        file: &'static str,
-        runs: &'static str,
-        suggests: &'static [&'static str],
-        omits: &'static [&'static str],
-    }
-    let graph = Graph::read().unwrap();
-    for case in [
-        Case {
-            line: "--changed",
-            file: "crates/drain/src/run.rs",
-            runs: "format lint unit",
-            suggests: &["drain", "recovery"],
-            omits: &["e2e", "image", "doc"],
-        },
-        Case {
-            line: "--changed",
-            file: "crates/decide/src/cost/cluster.rs",
-            runs: "format lint unit",
-            suggests: &["e2e", "faults", "chart", "cost"],
-            omits: &["certificates", "book"],
-        },
-        Case {
-            line: "--changed",
-            file: "docs/guides/drain.md",
-            runs: "unit chart-docs",
-            suggests: &["book"],
-            omits: &["chart", "chart-docs", "drain"],
-        },
-        Case {
-            line: "--changed",
-            file: "charts/belay/values.yaml",
-            runs: "format lint unit chart chart-docs",
-            suggests: &["chart-live", "chart-keys", "e2e"],
-            omits: &["chart", "oracles"],
-        },
-        Case {
-            line: "--changed",
-            file: "Cargo.lock",
-            runs: "format lint unit",
-            suggests: &["e2e", "deny"],
-            omits: &["image"],
-        },
-        Case {
-            line: "--quick --changed",
-            file: "docs/guides/drain.md",
-            runs: "unit",
-            suggests: &["chart-docs"],
-            omits: &["unit"],
-        },
-        Case {
-            line: "--all --changed",
-            file: "crates/drain/src/run.rs",
-            runs: "format lint unit image drain-upgrades drain recovery oldest-kubernetes doc",
-            suggests: &[],
-            omits: &["drain", "e2e"],
-        },
-    ] {
-        let cli = Cli::parse_from(["test"].into_iter().chain(case.line.split_whitespace()));
-        let files = [case.file.to_owned()];
-        let Selection {
-            selected,
-            suggested,
-        } = cli.selection.for_changes(&graph, Some(&files));
-
-        let context = format!("{} for {} suggests {suggested:?}", case.line, case.file);
-        assert_eq!(stage_names(&selected).join(" "), case.runs, "{context}");
-        let is_suggested = |name| suggested.contains(name);
-        assert!(case.suggests.iter().all(is_suggested), "{context}");
-        assert!(!case.omits.iter().any(is_suggested), "{context}");
-    }
-}
-
-#[test]
-fn unknown_base_treats_every_file_as_changed() {
-    assert_eq!(
-        names("--changed no-such-branch"),
-        ["format", "lint", "unit", "chart", "chart-docs"]
-    );
-    assert_eq!(names("--all --changed no-such-branch"), names("--all"));
 }

@@ -139,3 +139,14 @@ fn workflow_runs_exactly_the_stages_that_need_root_as_root() {
         assert!(line.ends_with(&command), "{}: {line}", stage.name);
     }
 }
+
+#[test]
+fn every_subject_matches_a_file() {
+    for prefix in STAGES.iter().flat_map(|stage| stage.subject) {
+        let exists = |path: String| workspace::root_dir().join(path).exists();
+        assert!(
+            exists((*prefix).to_owned()) || exists(format!("{prefix}.rs")),
+            "{prefix}"
+        );
+    }
+}
