@@ -2,7 +2,6 @@
 
 mod agreement;
 mod docs;
-mod keys;
 mod layers;
 #[cfg(unix)]
 mod nightly;

@@ -163,12 +163,12 @@ impl ConnectArgs {
     }
 
     async fn config(&self) -> anyhow::Result<&ClientConfig> {
-        let load = || Box::pin(self.load());
+        let load = || std::future::ready(self.load());
         let config = self.connection.config.get_or_try_init(load).await?;
         Ok(config)
     }
 
-    async fn load(&self) -> anyhow::Result<Box<ClientConfig>> {
+    fn load(&self) -> anyhow::Result<Box<ClientConfig>> {
         let mut loaded = Box::new(ClientConfig::load(
             self.kubeconfig.as_deref(),
             self.context.as_deref(),

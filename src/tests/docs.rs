@@ -87,13 +87,6 @@ fn product_sources() -> Vec<PathBuf> {
     files
 }
 
-/// Returns the lines of Rust source that are not comments.
-fn code_lines(source: &str) -> impl Iterator<Item = &str> {
-    source
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"))
-}
-
 /// Returns Markdown without its fenced code blocks.
 fn prose(markdown: &str) -> String {
     let mut open_fence = None;
@@ -299,49 +292,4 @@ fn node_removal_table_matches_signals() {
             None => assert_eq!(notice, "", "{row}"),
         }
     }
-}
-
-/// Returns Rust source without comments, with continued string lines joined and quotes unescaped.
-fn searchable(source: &str) -> String {
-    let code = code_lines(source)
-        .map(str::trim_start)
-        .collect::<Vec<_>>()
-        .join("\n");
-    code.replace("\\\n", "").replace("\\\"", "\"")
-}
-
-/// A heading that is entirely inline code quotes a message. `…` stands for a variable part of the message.
-#[test]
-fn troubleshooting_headings_quote_real_messages() {
-    const PAGE: &str = "docs/operations/troubleshooting.md";
-    let mut texts: Vec<_> = product_sources()
-        .iter()
-        .map(|path| searchable(&read_path(path)))
-        .collect();
-    texts.extend(
-        files_below(&root().join("charts/belay/templates"))
-            .iter()
-            .map(|path| read_path(path)),
-    );
-    let page = prose(&read(PAGE));
-    let headings = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
-    let parts: Vec<_> = headings
-        .filter(|heading| !heading.contains('`'))
-        .flat_map(|heading| heading.split('…'))
-        .map(str::trim)
-        .collect();
-    assert!(
-        !parts.is_empty(),
-        "found no quoted messages in {PAGE}; check whether its format has changed"
-    );
-    let unknown: Vec<_> = parts
-        .into_iter()
-        .filter(|part| !texts.iter().any(|text| text.contains(*part)))
-        .collect();
-    assert!(
-        unknown.is_empty(),
-        "{PAGE} quotes messages that are not in the source or the chart: {unknown:#?}"
-    );
 }

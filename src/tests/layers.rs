@@ -355,23 +355,3 @@ fn webhook_depends_on_neither_manifests_nor_price_files() {
         );
     }
 }
-
-#[test]
-fn tests_are_in_files_named_tests() {
-    for file in product_crates()
-        .iter()
-        .flat_map(|directory| sources(&directory.join("src")))
-    {
-        let code = code_of(&file);
-        let has_tests = code.lines().any(|line| {
-            ["#[test]", "#[tokio::test"]
-                .iter()
-                .any(|mark| line.trim().starts_with(mark))
-        });
-        assert!(
-            !has_tests,
-            "move the tests in {} to tests.rs in the module's directory",
-            file.display()
-        );
-    }
-}

@@ -43,17 +43,16 @@ use belay_decide::view::{
     DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption,
     ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
 };
-use belay_objects::Toleration;
+use belay_objects::{IntOrText, LabelSelector, PodCondition, Toleration};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::core::Selector;
 use serde_json::Value;
 
 use super::clock::Clock;
 use super::watch::subset::{
-    ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset,
-    ReplicaSetSubset, StatefulSetSubset,
+    ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
+    selector,
 };
 use crate::{held_pod, hold_conditions};
 
@@ -146,15 +145,14 @@ pub fn truncate_message(text: &str) -> String {
 }
 
 /// Returns the message of the condition with this type and status.
-fn message<'a>(
-    conditions: &'a [ConditionWithMessage],
-    type_: &str,
-    status: &str,
-) -> Option<&'a str> {
-    let found = conditions
-        .iter()
-        .find(|condition| condition.type_ == type_ && condition.status == status)?;
-    Some(found.message.as_deref().unwrap_or_default())
+fn message<'a>(conditions: &'a [PodCondition], type_: &str, status: &str) -> Option<&'a str> {
+    let found = condition(conditions, type_).filter(|found| found.status == status)?;
+    Some(&found.message)
+}
+
+/// Converts a count of a workload to the type of the views.
+pub(super) fn count(value: Option<u32>, default: i32) -> i32 {
+    value.map_or(default, |count| i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 /// Returns the surge on a workload's own replica count, and the workload's copy of its autoscaler's surge.
@@ -188,7 +186,10 @@ pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: 
     (has_expected_group && owner.kind == kind).then(|| owner.uid.as_str().into())
 }
 
-pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
+pub(super) fn condition<'a>(
+    conditions: &'a [PodCondition],
+    type_: &str,
+) -> Option<&'a PodCondition> {
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
@@ -260,8 +261,7 @@ fn ready_since(pod: &PodSubset) -> Option<Timestamp> {
     let ready =
         condition(&pod.status.conditions, "Ready").filter(|ready| ready.status == "True")?;
     // Without a transition time, the pod is treated as having been ready for a long time.
-    let changed_at = ready.last_transition_time.as_ref();
-    Some(changed_at.map_or(Timestamp::UNIX_EPOCH, |time| time.0))
+    Some(ready.last_transition_time.unwrap_or(Timestamp::UNIX_EPOCH))
 }
 
 /// Returns since when a running pod has not been ready.
@@ -270,13 +270,12 @@ fn unready_since(pod: &PodSubset) -> Option<Timestamp> {
     if ready.status != "False" || pod.status.phase.as_deref() != Some("Running") {
         return None;
     }
-    ready.last_transition_time.as_ref().map(|time| time.0)
+    ready.last_transition_time
 }
 
 fn is_unschedulable(pod: &PodSubset) -> bool {
-    condition(&pod.status.conditions, "PodScheduled").is_some_and(|scheduled| {
-        scheduled.status == "False" && scheduled.reason.as_deref() == Some("Unschedulable")
-    })
+    condition(&pod.status.conditions, "PodScheduled")
+        .is_some_and(|scheduled| scheduled.status == "False" && scheduled.reason == "Unschedulable")
 }
 
 /// Projects a Node. `conditions` has the types of the true conditions, except Ready, which almost every node has.
@@ -313,6 +312,11 @@ pub fn node(node: &NodeSubset) -> NodeView {
 pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
     let meta = &set.metadata;
     let template = &set.spec.template;
+    let failure = set
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
 
     ReplicaSetView {
         namespace: text(meta.namespace.as_ref()),
@@ -320,10 +324,9 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         uid: text(meta.uid.as_ref()),
         deployment: controller_uid(meta, "Deployment").or_else(|| controller_uid(meta, "Rollout")),
         resource_version: text(meta.resource_version.as_ref()),
-        replicas: set.spec.replicas.unwrap_or(1),
+        replicas: count(set.spec.replicas, 1),
         template_fingerprint: template.release,
-        failure: message(&set.status.conditions, "ReplicaFailure", "True")
-            .map(|why| truncate_message(why).into()),
+        failure: failure.map(|failure| truncate_message(&failure.message).into()),
         revision: revision(meta),
         template_hash: template_hash(meta),
         slot: template
@@ -363,7 +366,7 @@ pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
 
 fn strategy(deployment: &DeploymentSubset) -> Strategy {
     let strategy = &deployment.spec.strategy;
-    if strategy.type_.as_deref() == Some("Recreate") {
+    if strategy.type_ == "Recreate" {
         return Strategy::Recreate;
     }
 
@@ -375,8 +378,8 @@ fn strategy(deployment: &DeploymentSubset) -> Strategy {
 }
 
 /// Parses `maxSurge` or `maxUnavailable`. A missing or invalid value is treated as the default.
-fn bound(value: Option<&IntOrString>) -> IntOrPercent {
-    value.and_then(int_or_percent).unwrap_or(DEFAULT_BOUND)
+fn bound(value: Option<&IntOrText>) -> IntOrPercent {
+    value.and_then(IntOrText::parse).unwrap_or(DEFAULT_BOUND)
 }
 
 fn int_or_percent(value: &IntOrString) -> Option<IntOrPercent> {
@@ -388,8 +391,8 @@ fn int_or_percent(value: &IntOrString) -> Option<IntOrPercent> {
 
 /// Formats a selector as a query string. The API server rejects Deployments with invalid selectors, but the fallback
 /// is the empty selector, which matches too many pods rather than too few.
-fn query(selector: &LabelSelector) -> String {
-    Selector::try_from(selector.clone())
+fn query(labels: &LabelSelector) -> String {
+    selector(labels)
         .map(|selector| selector.to_string())
         .unwrap_or_default()
 }
@@ -418,18 +421,17 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
 
     let with_reason = |reason: &str| {
         let mut conditions = status.conditions.iter();
-        conditions.find(|condition| condition.reason.as_deref() == Some(reason))
+        conditions.find(|condition| condition.reason == reason)
     };
     let failure = with_reason("ReplicaSetCreateError");
     let has_failed_rollout = with_reason("ProgressDeadlineExceeded").is_some()
-        && status.observed_generation >= meta.generation
+        && status.observed_generation() >= meta.generation
         && status.replicas > status.updated_replicas;
 
     DeploymentView {
         has_failed_rollout,
         manager: manager(meta),
-        failure: failure
-            .map(|failure| truncate_message(failure.message.as_deref().unwrap_or_default())),
+        failure: failure.map(|failure| truncate_message(&failure.message)),
         kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
@@ -456,9 +458,9 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
             .tolerations
             .iter()
             .any(Toleration::tolerates_disruption),
-        replicas: spec.replicas.unwrap_or(1),
-        paused: spec.paused,
-        min_ready_seconds: spec.min_ready_seconds,
+        replicas: count(spec.replicas, 1),
+        paused: spec.paused.unwrap_or_default(),
+        min_ready_seconds: count(spec.min_ready_seconds, 0),
         progress_deadline_seconds: spec.progress_deadline_seconds,
         strategy: strategy(deployment),
         slot: template
@@ -468,7 +470,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
             .cloned(),
         revision: revision(meta),
         status: DeploymentStatus {
-            observed_generation: status.observed_generation.unwrap_or_default(),
+            observed_generation: status.observed_generation().unwrap_or_default(),
             replicas: status.replicas,
             updated: status.updated_replicas,
             available: status.available_replicas,

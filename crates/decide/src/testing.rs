@@ -3,6 +3,9 @@
 //! A [`Scene`] is a point in a handover that a test can modify. The held pod `web-7d9f-x` of revision 1 runs on
 //! `node-1`, which is being removed. Its replacement `web-58c6-y` of revision 2 starts on `node-2`.
 
+pub(crate) mod cluster;
+mod kubernetes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};

@@ -684,7 +684,7 @@ pub struct PodCondition {
         skip_serializing_if = "String::is_empty"
     )]
     pub reason: String,
-    /// The scheduler's explanation. Empty unless this is a false `PodScheduled` condition.
+    /// [`PodStatus`] retains it only for a false `PodScheduled` condition.
     #[serde(
         default,
         deserialize_with = "or_default",

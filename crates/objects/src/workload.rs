@@ -149,6 +149,23 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
     pub template: T,
 }
 
+impl<T> WorkloadSpec<T> {
+    /// Converts the pod template to another form.
+    pub fn map_template<U>(self, convert: impl FnOnce(T) -> U) -> WorkloadSpec<U> {
+        WorkloadSpec {
+            replicas: self.replicas,
+            min_ready_seconds: self.min_ready_seconds,
+            paused: self.paused,
+            progress_deadline_seconds: self.progress_deadline_seconds,
+            selector: self.selector,
+            strategy: self.strategy,
+            update_strategy: self.update_strategy,
+            pod_management_policy: self.pod_management_policy,
+            template: convert(self.template),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
@@ -235,6 +252,15 @@ pub struct WorkloadStatus {
     pub current_revision: String,
 }
 
+impl WorkloadStatus {
+    pub fn observed_generation(&self) -> Option<i64> {
+        match self.observed_generation.as_ref()? {
+            IntOrText::Int(number) => Some(i64::from(*number)),
+            IntOrText::Text(text) => text.parse().ok(),
+        }
+    }
+}
+
 /// One of a workload's `status.conditions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -249,4 +275,7 @@ pub struct WorkloadCondition {
         skip_serializing_if = "String::is_empty"
     )]
     pub reason: String,
+    /// Not stored, because it can have any text.
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    pub message: String,
 }

@@ -21,7 +21,7 @@ use belay_decide::hold::Rules;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::removers::must_stay;
 use belay_decide::view::PodPhase;
-use belay_objects::SpreadConstraint;
+use belay_objects::{SpreadConstraint, WorkloadSpec};
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -32,8 +32,8 @@ use serde_json::Value;
 use super::{annotation, condition, controller_uid, items, label, node_name, text};
 use crate::project;
 use crate::watch::subset::{
-    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset,
-    ReplicationControllerSubset, selector,
+    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+    Template, selector,
 };
 
 /// The pods that get no deletion cost from ranking.
@@ -144,8 +144,7 @@ fn readiness(pod: &PodSubset) -> Readiness {
         .filter(|scheduled| scheduled.status == "True");
     let since = ready
         .or(scheduled)
-        .and_then(|source| source.last_transition_time.as_ref())
-        .map(|time| time.0);
+        .and_then(|source| source.last_transition_time);
 
     if ready.is_some_and(|ready| ready.status == "True") {
         Readiness::Ready(since)
@@ -265,7 +264,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
     }
 }
 
-fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
+fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &WorkloadSpec<Template>) -> KnownSet {
     let template = &spec.template;
     let selects_own_pods = |constraint: &&SpreadConstraint| {
         let selector = constraint.label_selector.as_ref().and_then(selector);
@@ -289,7 +288,7 @@ fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSe
             namespace: text(meta.namespace.as_ref()),
             name: text(meta.name.as_ref()),
             uid: text(meta.uid.as_ref()),
-            replicas: spec.replicas.unwrap_or(1),
+            replicas: project::count(spec.replicas, 1),
             constraints,
             paused: false,
             skip_reason: opts_out(annotation(meta, OPT_OUT)).then_some(SkipReason::OptedOut),

@@ -36,8 +36,8 @@ fn availability(pod: &PodSubset) -> Member {
     let ready = condition(&pod.status.conditions, "Ready");
     let is_ready = ready.is_some_and(|ready| ready.status == "True");
     let changed_at = ready
-        .and_then(|ready| ready.last_transition_time.as_ref())
-        .map_or(created, |time| time.0);
+        .and_then(|ready| ready.last_transition_time)
+        .unwrap_or(created);
 
     let (condition, since) = match deletion_start(&pod.metadata) {
         // A deletion starts a new recovery, even if the pod was down before.

@@ -12,7 +12,8 @@ pub(super) fn describe(status: &PodStatus) -> Option<String> {
     if let Some(scheduled) = condition(&status.conditions, "PodScheduled")
         && scheduled.status == "False"
     {
-        return scheduled.message.as_deref().map(shorten_scheduler_message);
+        return (!scheduled.message.is_empty())
+            .then(|| shorten_scheduler_message(&scheduled.message));
     }
 
     status

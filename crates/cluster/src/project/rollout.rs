@@ -4,16 +4,14 @@
 use belay_core::annotations::DEPLOYMENT_REVISION;
 use belay_decide::node_affinity::ROLLOUT_HASH_LABEL;
 use belay_decide::view::{DeploymentView, GroupKind, WorkloadKind};
-use belay_objects::Workload;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use belay_objects::{IntOrText, RollingUpdate, Strategy, Workload, WorkloadSpec};
 use kube::api::DynamicObject;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::project;
-use crate::watch::subset::{
-    DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy,
-};
+use crate::watch::subset::DeploymentSubset;
 
 /// Returns the group and kind of an Argo Rollout.
 pub fn kind() -> GroupKind {
@@ -29,65 +27,39 @@ fn field<'a, T: Deserialize<'a> + Default>(value: &'a Value) -> T {
     T::deserialize(value).unwrap_or_default()
 }
 
-/// Projects a Rollout from the API server. While its current revision is not the stable one, it is treated as paused.
+/// Projects a Rollout from the API server.
 pub fn rollout(object: &DynamicObject) -> Rollout {
-    let spec = &object.data["spec"];
-    let status = &object.data["status"];
-
+    // The CRD does not validate all of the template, so a malformed one must not hide the other fields.
+    let spec: WorkloadSpec<IgnoredAny> = field(&object.data["spec"]);
     from_subset(DeploymentSubset {
         metadata: object.metadata.clone(),
-        spec: DeploymentSpec {
-            replicas: field(&spec["replicas"]),
-            paused: status["stableRS"] != status["currentPodHash"],
-            min_ready_seconds: field(&spec["minReadySeconds"]),
-            progress_deadline_seconds: field(&spec["progressDeadlineSeconds"]),
-            selector: field(&spec["selector"]),
-            strategy: Strategy {
-                type_: None,
-                rolling_update: field(&spec["strategy"]["canary"]),
-            },
-            template: field(&spec["template"]),
-        },
-        status: DeploymentStatus {
-            observed_generation: status["observedGeneration"]
-                .as_str()
-                .and_then(|number| number.parse().ok()),
-            replicas: field(&status["replicas"]),
-            updated_replicas: field(&status["updatedReplicas"]),
-            available_replicas: field(&status["availableReplicas"]),
-            conditions: Vec::new(),
-        },
+        spec: spec.map_template(|_| field(&object.data["spec"]["template"])),
+        status: field(&object.data["status"]),
     })
 }
 
 /// Projects a Rollout from a snapshot.
 pub fn from_workload(rollout: &Workload) -> Rollout {
-    let mut subset = DeploymentSubset::from(rollout);
-    let canary = rollout.spec.strategy.canary.as_ref();
-    subset.spec.paused = rollout.status.stable_hash != rollout.status.current_pod_hash;
-    subset.spec.strategy = Strategy {
-        type_: None,
-        rolling_update: canary.map(RollingUpdate::from),
-    };
-    subset.status.conditions.clear();
-    from_subset(subset)
+    from_subset(rollout.into())
 }
 
-/// Projects a Rollout whose canary strategy is stored as the rolling update of `subset`. Without one, the Rollout is
+/// While a Rollout's current revision is not the stable one, it is treated as paused. Without a canary strategy, it is
 /// treated as blue-green, which makes no pod unavailable.
 fn from_subset(mut subset: DeploymentSubset) -> Rollout {
     let annotations = subset.metadata.annotations.get_or_insert_default();
     annotations.remove(DEPLOYMENT_REVISION);
+    subset.status.conditions.clear();
 
     let blue_green = RollingUpdate {
-        max_surge: None,
-        max_unavailable: Some(IntOrString::Int(0)),
+        max_unavailable: Some(IntOrText::Int(0)),
+        ..RollingUpdate::default()
     };
-    subset
-        .spec
-        .strategy
-        .rolling_update
-        .get_or_insert(blue_green);
+    let spec = &mut subset.spec;
+    spec.paused = Some(subset.status.stable_hash != subset.status.current_pod_hash);
+    spec.strategy = Strategy {
+        rolling_update: spec.strategy.canary.take().or(Some(blue_green)),
+        ..Strategy::default()
+    };
 
     let view = project::deployment(&subset);
     // With `workloadRef`, the selector can be on the referenced Deployment instead.

@@ -36,7 +36,6 @@ pub(super) fn view(pod: &PodSubset) -> Shutdown {
 
 /// The Eviction API sets the condition before it deletes the pod (`pkg/registry/core/pod/storage/eviction.go`).
 fn is_evicted(pod: &PodSubset) -> bool {
-    condition(&pod.status.conditions, "DisruptionTarget").is_some_and(|target| {
-        target.status == "True" && target.reason.as_deref() == Some("EvictionByEvictionAPI")
-    })
+    condition(&pod.status.conditions, "DisruptionTarget")
+        .is_some_and(|target| target.status == "True" && target.reason == "EvictionByEvictionAPI")
 }

@@ -4,9 +4,10 @@
 mod tests;
 
 use belay_decide::view::{Gate, Starting, Startup};
+use belay_objects::PodCondition;
 use jiff::Timestamp;
 
-use crate::watch::subset::{Condition, ContainerStatus, PodSubset};
+use crate::watch::subset::{ContainerStatus, PodSubset};
 
 /// Container state reasons of a pod that starts normally (`pkg/kubelet/kubelet_pods.go`).
 pub(super) const NORMAL_REASONS: [&str; 3] = ["ContainerCreating", "PodInitializing", "Completed"];
@@ -35,13 +36,13 @@ pub(super) fn view(pod: &PodSubset) -> Startup {
     Startup::Underway(Box::new(starting(pod, began_at)))
 }
 
-fn true_condition<'a>(pod: &'a PodSubset, type_: &str) -> Option<&'a Condition> {
+fn true_condition<'a>(pod: &'a PodSubset, type_: &str) -> Option<&'a PodCondition> {
     let mut conditions = pod.status.conditions.iter();
     conditions.find(|condition| condition.type_ == type_ && condition.status == "True")
 }
 
-fn transition_time(condition: &Condition) -> Option<Timestamp> {
-    condition.last_transition_time.as_ref().map(|time| time.0)
+fn transition_time(condition: &PodCondition) -> Option<Timestamp> {
+    condition.last_transition_time
 }
 
 fn containers(pod: &PodSubset) -> impl Iterator<Item = &ContainerStatus> + Clone {
@@ -127,8 +128,8 @@ fn closed_gate(pod: &PodSubset) -> Option<Gate> {
     let is_true =
         |type_: &str| condition(type_).is_some_and(|condition| condition.status == "True");
 
-    let is_gated = condition("PodScheduled")
-        .is_some_and(|scheduled| scheduled.reason.as_deref() == Some("SchedulingGated"));
+    let is_gated =
+        condition("PodScheduled").is_some_and(|scheduled| scheduled.reason == "SchedulingGated");
     if is_gated {
         return Some(Gate::Scheduling);
     }

@@ -1,20 +1,23 @@
-//! Partial API object types for deserialization.
+//! The objects that watches and live reads decode.
 //!
-//! A full Pod decodes to tens of kilobytes, but decisions read only a few fields. These types make the decoder skip the
-//! rest. They inherit the group, version and paths of the full types.
+//! Their parts are the types of `belay-objects`. They have the API's complete metadata instead, because the types of a
+//! snapshot drop Belay's annotations. Only a pod has its own spec and status: decisions read why a container waits, which
+//! a snapshot omits, and must not spend time on the containers' specs.
 
 mod from_objects;
 
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_decide::view::handover::SLOT_ANNOTATION;
-use belay_objects::{HandoverSpec, ReadinessGate, ScalerSpec, TARGET_HEALTH};
+use belay_objects::{
+    HandoverSpec, NodeSpec, PodCondition, ReadinessGate, ScalerSpec, ServiceSpec, TARGET_HEALTH,
+    WorkloadSpec, WorkloadStatus,
+};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolumeClaim, Pod, ReplicationController, Service,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::Resource;
 use serde::Deserialize;
 use serde_json::Value;
@@ -71,7 +74,7 @@ pub(crate) struct PodStatus {
     pub(crate) start_time: Option<Time>,
     pub(crate) nominated_node_name: Option<String>,
     #[serde(default)]
-    pub(crate) conditions: Vec<Condition>,
+    pub(crate) conditions: Vec<PodCondition>,
     #[serde(default)]
     pub(crate) container_statuses: Vec<ContainerStatus>,
     #[serde(default)]
@@ -103,17 +106,6 @@ pub(crate) struct StateDetails {
     pub(crate) finished_at: Option<Time>,
 }
 
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Condition {
-    #[serde(rename = "type")]
-    pub(crate) type_: String,
-    pub(crate) status: String,
-    pub(crate) reason: Option<String>,
-    pub(crate) message: Option<String>,
-    pub(crate) last_transition_time: Option<Time>,
-}
-
 /// A Node.
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Node)]
@@ -127,33 +119,9 @@ pub struct NodeSubset {
 
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(crate) struct NodeStatus {
+    /// They have the same fields as those of a pod, including the message.
     #[serde(default)]
-    pub(crate) conditions: Vec<ConditionWithMessage>,
-}
-
-/// A condition that includes its message.
-#[derive(Deserialize, Clone, Debug)]
-pub(crate) struct ConditionWithMessage {
-    #[serde(rename = "type")]
-    pub(crate) type_: String,
-    pub(crate) status: String,
-    pub(crate) reason: Option<String>,
-    pub(crate) message: Option<String>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct NodeSpec {
-    #[serde(default)]
-    pub(crate) unschedulable: bool,
-    #[serde(default)]
-    pub(crate) taints: Vec<Taint>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct Taint {
-    pub(crate) key: String,
-    #[serde(default)]
-    pub(crate) effect: String,
+    pub(crate) conditions: Vec<PodCondition>,
 }
 
 /// A ReplicationController.
@@ -162,7 +130,7 @@ pub(crate) struct Taint {
 pub struct ReplicationControllerSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: ReplicaSetSpec,
+    pub(crate) spec: WorkloadSpec<Template>,
 }
 
 /// A ReplicaSet.
@@ -171,22 +139,9 @@ pub struct ReplicationControllerSubset {
 pub struct ReplicaSetSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: ReplicaSetSpec,
+    pub(crate) spec: WorkloadSpec<Template>,
     #[serde(default)]
-    pub(crate) status: ReplicaSetStatus,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct ReplicaSetStatus {
-    #[serde(default)]
-    pub(crate) conditions: Vec<ConditionWithMessage>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct ReplicaSetSpec {
-    pub(crate) replicas: Option<i32>,
-    #[serde(default)]
-    pub(crate) template: Template,
+    pub(crate) status: WorkloadStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -249,55 +204,9 @@ pub(crate) struct TemplateMeta {
 pub struct DeploymentSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: DeploymentSpec,
+    pub(crate) spec: WorkloadSpec<Template>,
     #[serde(default)]
-    pub(crate) status: DeploymentStatus,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct DeploymentSpec {
-    pub(crate) replicas: Option<i32>,
-    #[serde(default)]
-    pub(crate) paused: bool,
-    #[serde(default)]
-    pub(crate) min_ready_seconds: i32,
-    pub(crate) progress_deadline_seconds: Option<i32>,
-    #[serde(default)]
-    pub(crate) selector: LabelSelector,
-    #[serde(default)]
-    pub(crate) strategy: Strategy,
-    #[serde(default)]
-    pub(crate) template: Template,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Strategy {
-    #[serde(rename = "type")]
-    pub(crate) type_: Option<String>,
-    pub(crate) rolling_update: Option<RollingUpdate>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct RollingUpdate {
-    pub(crate) max_surge: Option<IntOrString>,
-    pub(crate) max_unavailable: Option<IntOrString>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct DeploymentStatus {
-    pub(crate) observed_generation: Option<i64>,
-    #[serde(default)]
-    pub(crate) replicas: i32,
-    #[serde(default)]
-    pub(crate) updated_replicas: i32,
-    #[serde(default)]
-    pub(crate) available_replicas: i32,
-    #[serde(default)]
-    pub(crate) conditions: Vec<ConditionWithMessage>,
+    pub(crate) status: WorkloadStatus,
 }
 
 /// A StatefulSet.
@@ -314,12 +223,6 @@ pub struct ServiceSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: ServiceSpec,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct ServiceSpec {
-    #[serde(default)]
-    pub(crate) selector: BTreeMap<String, String>,
 }
 
 /// A PersistentVolumeClaim.

@@ -4,8 +4,7 @@
 //! responses, clock jumps, and concurrent changes by users and Kubernetes controllers. The model covers everything that
 //! decisions read:
 //!
-//! - [`cluster`]: the API server's objects and resource versions.
-//! - [`kubernetes`]: the Deployment and ReplicaSet controllers, the scheduler and the kubelets.
+//! - [`cluster`]: the API server, the Deployment and ReplicaSet controllers, the scheduler and the kubelets.
 //! - [`belay`]: Belay's webhook replicas and leaders.
 //! - [`users`]: changes by users and their tools.
 //! - [`invariants`]: the checks after every step.
@@ -16,11 +15,9 @@
 //! Time is a counter of seconds that the history advances. Nothing sleeps or reads a clock.
 
 mod belay;
-mod cluster;
 mod drains;
 mod histories;
 mod invariants;
-mod kubernetes;
 mod last_pod;
 mod regressions;
 mod users;
@@ -28,11 +25,12 @@ mod users;
 use std::collections::BTreeMap;
 
 use belay::{Leader, Replica};
-use cluster::{Api, ClusterState};
 use invariants::Invariants;
 
 use crate::handover::plan::Outlook;
 use crate::policy::OnFailure;
+use crate::testing::cluster::{self, Api, ClusterState};
+use crate::view::Strategy;
 use crate::view::hold::HoldSpec;
 
 /// Settings that are constant during one history.
@@ -69,8 +67,13 @@ struct World {
 impl World {
     /// Creates a cluster with one stable Deployment, whose pod runs on `node-1`.
     fn new(config: Config, startup: Option<i64>) -> Self {
+        let mut api = Api::new(config.min_ready, config.termination_seconds);
+        if config.recreate {
+            api.deployment.strategy = Strategy::Recreate;
+        }
+
         let mut world = Self {
-            api: Api::new(&config),
+            api,
             config,
             time: 0,
             outlook: Outlook::default(),
@@ -96,6 +99,21 @@ impl World {
 
     fn advance(&mut self, seconds: i64) {
         self.time += seconds;
+    }
+
+    fn roll_out(&mut self) {
+        self.api.roll_out();
+        self.record_state();
+    }
+
+    fn replicate(&mut self) {
+        self.api.replicate(self.time, self.startup);
+        self.record_state();
+    }
+
+    fn run_pods(&mut self) {
+        self.api.run_pods(self.time);
+        self.record_state();
     }
 
     /// Simulates one second in which every Kubernetes controller runs.

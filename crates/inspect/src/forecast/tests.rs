@@ -868,7 +868,7 @@ fn pending_pod_is_starting_only_for_a_limited_time() {
         member["status"] = status;
         let input = cluster(std::slice::from_ref(&member));
         let installation = Installation::find(&input, None, "belay-system").unwrap();
-        let mut builder = FactsBuilder::new(&input.related, installation, None);
+        let mut builder = FactsBuilder::new(&input.related, 0, installation, None);
         builder.add_object(&Object::Pod(
             serde_json::from_value(member.clone()).unwrap(),
         ));

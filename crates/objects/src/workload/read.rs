@@ -147,17 +147,7 @@ impl<S: Into<SpecParts>> FullWorkload<S> {
             generation: metadata.generation,
             applied: metadata.take_applied(),
             metadata: metadata.into_meta(),
-            spec: WorkloadSpec {
-                replicas: spec.replicas,
-                min_ready_seconds: spec.min_ready_seconds,
-                paused: spec.paused,
-                progress_deadline_seconds: spec.progress_deadline_seconds,
-                selector: spec.selector,
-                strategy: spec.strategy,
-                update_strategy: spec.update_strategy,
-                pod_management_policy: spec.pod_management_policy,
-                template: spec.template.into_template(),
-            },
+            spec: spec.map_template(FullTemplate::into_template),
             status,
         }
     }

@@ -328,7 +328,7 @@ fn byte_order_marks_between_documents_are_ignored() {
 
 #[test]
 fn environment_value_of_any_type_is_readable() {
-    for value in ["{{ NAME }}", "[a]", "{}", "7", "text"] {
+    for value in ["[a]", "{}", "7", "text"] {
         let pod = format!(
             "apiVersion: v1\nkind: Pod\nmetadata: {{name: a, namespace: b}}\nspec:\n  containers:\n  - name: a\n    env:\n    - value: {value}\n"
         );
@@ -347,7 +347,7 @@ fn empty_list_is_read_as_an_empty_struct() {
         "  securityContext: []",
         "    resources: []",
     ] {
-        // The fast parser, the full parser, and the full parser for a whole document.
+        // An alias makes the parser convert the whole document.
         for metadata in [
             "\n  name: a\n  namespace: b",
             " {name: a, namespace: b}",
@@ -363,4 +363,37 @@ fn empty_list_is_read_as_an_empty_struct() {
             );
         }
     }
+}
+
+#[test]
+fn unquoted_label_value_keeps_its_text() {
+    for value in [
+        "84e5123", "1e3", "1.10", "1.0", "007", "0x1F", "+1", "True", "no", "7", "true",
+    ] {
+        let node = format!(
+            "apiVersion: v1\nkind: Node\nmetadata:\n  name: a\n  labels:\n    v: {value}\n"
+        );
+        let (objects, _) = read_bytes("node.yaml", node.as_bytes()).unwrap();
+        assert_eq!(objects[0].metadata().label("v"), Some(value));
+    }
+}
+
+#[test]
+fn lines_of_json_keep_their_order_and_their_line_numbers() {
+    let node = |name: &str, label: &str| {
+        format!(
+            r#"{{"apiVersion":"v1","kind":"Node","metadata":{{"name":"{name}","labels":{{"v":{label}}}}}}}"#
+        )
+    };
+    // The text is long enough to be decoded on several threads.
+    let mut lines: Vec<String> = (0..20_000)
+        .map(|index| node("a", &format!("\"{index}\"")))
+        .collect();
+    lines[15_000] = node("b", "[]");
+
+    let (objects, info) = read_bytes("f", lines.join("\n").as_bytes()).unwrap();
+    assert_eq!(names(&objects), ["Node a"]);
+    assert_eq!(objects[0].metadata().label("v"), Some("19999"));
+    let warning = &info.input_warnings()[0].message;
+    assert!(warning.contains("line 15001"), "{warning}");
 }

@@ -4,25 +4,25 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// Returns a pod whose spec ends with `rest`. Only the fast parser reads its first environment value.
+/// Returns a pod whose spec ends with `rest`.
 fn block_pod(rest: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\n  namespace: b\n  labels:\n    role: 1\nspec:\n  containers:\n  \
-         - name: a\n    env:\n    - name: A\n      value: %A%\n{rest}\n"
+         - name: a\n    env:\n    - name: A\n      value: a\n{rest}\n"
     )
 }
 
 #[test]
-fn block_yaml_can_have_any_text_in_an_optional_field() {
+fn block_yaml_can_have_any_type_in_an_optional_field() {
     for rest in [
         "    envFrom: {}",
         "    envFrom:\n      configMapRef:\n        name: a",
-        "    envFrom:\n    - configMapRef:\n        name: {{ NAME }}-settings",
+        "    envFrom:\n    - configMapRef:\n        name: [settings]",
         "    envFrom: []\n    envFrom: []",
         "    role: primary",
         "    lifecycle:\n      preStop:\n        sleepSeconds: 5s",
         "    - name: B\n      valueFrom: settings",
-        "    - name: B\n      valueFrom:\n        configMapKeyRef:\n          key: @key@",
+        "    - name: B\n      valueFrom:\n        configMapKeyRef:\n          key: {}",
         "  volumes:\n  - name: a\n    configMap: settings",
         "  volumes:\n  - name: a\n    projected:\n      sources:\n        configMap: {}",
     ] {

@@ -18,7 +18,8 @@ fn read_error(bytes: &[u8]) -> String {
 }
 
 fn stray_line_error(line: u64) -> String {
-    let advice = "indent or delete it, or export the file again without `2>&1`";
+    let advice =
+        "indent or delete it, or export the objects again with `-o yaml` and without `2>&1`";
     format!(", line {line}: this line is not part of an object; {advice}")
 }
 
@@ -35,9 +36,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         (format!("{LIST}$ \n"), stray_line_error(7)),
         (
             format!("{LIST}Error from server (NotFound): nodepools not found\n"),
-            ", line 7: input contains an error message instead of objects: \"Error from server (NotFound): nodepools \
-             not found\"; fix that error and export it again"
-                .into(),
+            stray_line_error(7),
         ),
         (
             r#"{"kind": "Status", "apiVersion": "v1", "message": "nodes is forbidden"}"#.into(),
@@ -47,11 +46,11 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
         (
             "NAME     STATUS   ROLES    AGE   VERSION\nnode-a   Ready    <none>   1d    v1.36.1\n".into(),
-            ", line 1: input is a kubectl table, not YAML or JSON; export it again with `-o yaml`".into(),
+            stray_line_error(1),
         ),
         (
             "\n<!DOCTYPE html>\n<html></html>\n".into(),
-            ", line 2: input is an HTML page, possibly a login page; download the raw file".into(),
+            stray_line_error(2),
         ),
         (
             "\0".repeat(100),
@@ -85,7 +84,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         (format!("{LIST}  status: \"\nkind: List\n"), ", line 7: unclosed quote; fix the input, or export it again".into()),
         (
             format!("{LIST}  status: {{allocatable: {{cpu: many}}}}\nkind: List\n"),
-            ", line 7: invalid value, expected a resource quantity, such as 500m, 2 or 1Gi; fix the \
+            ", line 7: status.allocatable.cpu: invalid value, expected a resource quantity, such as 500m, 2 or 1Gi; fix the \
              input, or export it again"
                 .into(),
         ),
@@ -101,17 +100,15 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
         (
             LIST.replace("name: a", "name: a\n     uid: a") + "kind: List\n",
-            ", line 7: unexpected `:`, so the value needs quotes, or this line or the previous one is indented wrongly or \
-             lacks a `:` or `- `; fix the input, or export it again"
-                .into(),
+            ", line 7: mapping values are not allowed in this context; fix the input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "name: a\n    labels: a") + "kind: List\n",
-            ", line 7: expected a map; fix the input, or export it again".into(),
+            ", line 7: metadata.labels: invalid type: string, expected a map; fix the input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "name:") + "kind: List\n",
-            ", line 6: null is not allowed here; fix the input, or export it again".into(),
+            ", line 3: Node has no metadata.name, which is required in a cluster dump; fix the input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "uid: a") + "kind: List\n",
@@ -119,8 +116,12 @@ fn invalid_input_is_rejected_with_line_and_fix() {
                 .into(),
         ),
         (
-            "{\"apiVersion\": \"v1\", \"kind\": \"Node\",\n\"metadata\": {\"name\": 7}}".into(),
-            ", line 2: invalid type: integer, expected a string; fix the input, or export it again".into(),
+            "{\"apiVersion\": \"v1\", \"kind\": \"Node\",\n\"metadata\": {\"name\": [7]}}".into(),
+            ", line 2: metadata.name: invalid type: sequence, expected a string; fix the input, or export it again".into(),
+        ),
+        (
+            format!("{LIST}  metadata:\n    name: b\nkind: List\n"),
+            ", line 7: duplicate field, so a `---` or a `- ` may be missing; fix the input, or export it again".into(),
         ),
         (
             r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 9}"#.into(),

@@ -71,7 +71,7 @@ fn damaged_input_gives_intact_objects_and_one_warning() {
         (
             with_bad.to_string(),
             UnreadableObject,
-            "line 1): invalid value, expected",
+            "line 1): spec.containers[0].resources.requests.cpu: invalid value, expected",
         ),
         (format!("{with_bad:#}"), UnreadableObject, "Pod shop/x ("),
         (yaml(&with_bad), UnreadableObject, "Pod shop/x ("),
@@ -108,7 +108,7 @@ fn damaged_input_gives_intact_objects_and_one_warning() {
         (
             yaml(&both) + "Error from server (Forbidden): pods is forbidden\n",
             UnreadableObject,
-            "pods is forbidden",
+            "this line is not part of an object",
         ),
     ];
     for (text, reason, expected) in table {
@@ -179,12 +179,12 @@ fn source_without_readable_objects_is_rejected() {
     assert!(
         read_paths(&[&bad])
             .unwrap_err()
-            .contains("bad.json, line 1: invalid value")
+            .contains("bad.json, line 1: spec.containers[0].resources.requests.cpu: invalid value")
     );
     assert!(
         read_paths(&[&nodes, &failed])
             .unwrap_err()
-            .contains("failed.yaml, line 1: input contains an error")
+            .contains("failed.yaml, line 1: this line is not part")
     );
     assert_eq!(
         reasons(&read_paths(&[&nodes, &bad]).unwrap().1),

@@ -27,15 +27,6 @@ fn details(event: &Entry) -> [&str; 3] {
     [kind, action, object]
 }
 
-/// Returns the reasons and actions of all Events.
-pub(super) fn names() -> Vec<String> {
-    let events = lists::entries("Events");
-    events
-        .iter()
-        .flat_map(|event| [event.name.clone(), details(event)[1].to_owned()])
-        .collect()
-}
-
 #[test]
 fn page_is_up_to_date() {
     let mut blocks = vec![INTRODUCTION.to_owned()];

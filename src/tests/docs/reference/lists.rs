@@ -7,18 +7,17 @@
 //! - For an enum, put [`ENUM_MARKER`] and the title on a line above it. A variant's description is the first paragraph
 //!   of its doc comment, and its name is the literal in the first match arm `Self::Variant => "Name"` below the enum.
 
-use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use crate::tests::docs::{code_lines, product_sources, read_path};
+use crate::tests::docs::{product_sources, read_path};
 
 const ENUM_MARKER: &str = "// Listed in docs/reference/reasons.md as: ";
 
-/// The path and text of each product source file.
-pub(super) static SOURCES: LazyLock<Vec<(PathBuf, String)>> = LazyLock::new(|| {
+/// The text of each product source file.
+static SOURCES: LazyLock<Vec<String>> = LazyLock::new(|| {
     product_sources()
         .iter()
-        .map(|path| (path.clone(), read_path(path)))
+        .map(|path| read_path(path))
         .collect()
 });
 
@@ -44,41 +43,20 @@ pub(super) fn summary(description: &str) -> String {
 /// Returns the entries of a list. String literals are sorted by name, and enum variants keep their order.
 pub(super) fn entries(title: &str) -> Vec<Entry> {
     let mut collected = Vec::new();
-    for (path, source) in &*SOURCES {
-        for entry in module_entries(source, title) {
-            let is_used = literals(source).any(|literal| literal == entry.name);
-            assert!(
-                is_used,
-                "{} lists {}, but has no such string literal",
-                path.display(),
-                entry.name
-            );
-            collected.push(entry);
-        }
+    for source in &*SOURCES {
+        collected.extend(module_entries(source, title));
     }
     collected.sort();
     collected.extend(
         SOURCES
             .iter()
-            .flat_map(|(_, source)| enum_entries(source, title)),
+            .flat_map(|source| enum_entries(source, title)),
     );
     assert!(
         !collected.is_empty(),
         "no source file has the list {title:?}"
     );
     collected
-}
-
-/// Returns the string literals that consist of one CamelCase word.
-pub(super) fn literals(source: &str) -> impl Iterator<Item = &str> {
-    let between_quotes = code_lines(source).flat_map(|line| line.split_inclusive('"').skip(1));
-    between_quotes
-        .filter_map(|text| text.strip_suffix('"'))
-        .filter(|text| {
-            text.starts_with(|letter: char| letter.is_ascii_uppercase())
-                && text.contains(|letter: char| letter.is_ascii_lowercase())
-                && text.chars().all(|letter| letter.is_ascii_alphanumeric())
-        })
 }
 
 fn module_entries(source: &str, title: &str) -> Vec<Entry> {

@@ -3,22 +3,18 @@
 pub(super) mod removal;
 
 use belay_objects::{
-    Expression, HandoverPolicy, HandoverSpec, IntOrText, LabelSelector, Meta, Owner,
-    PersistentVolumeClaim, Pod, PodCondition, Scaler, TemplateBody, Workload, WorkloadCondition,
-    WorkloadTemplate,
+    Expression, HandoverPolicy, HandoverSpec, LabelSelector, Meta, Owner, PersistentVolumeClaim,
+    Pod, Scaler, TemplateBody, Workload, WorkloadSpec, WorkloadStatus, WorkloadTemplate,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     self as api, ObjectMeta, OwnerReference, Time,
 };
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::error_boundary::InvalidObject;
 use kube::core::{DeserializeGuard, Selector};
 
 use super::{
-    AccessModes, AutoscalerSubset, ClaimSubset, Condition, ConditionWithMessage, DeploymentSpec,
-    DeploymentStatus, DeploymentSubset, PodSpec, PodStatus, PodSubset, ReplicaSetSpec,
-    ReplicaSetStatus, ReplicaSetSubset, ReplicationControllerSubset, RollingUpdate,
-    StatefulSetSubset, Strategy, Template, TemplateMeta,
+    AccessModes, AutoscalerSubset, ClaimSubset, DeploymentSubset, PodSpec, PodStatus, PodSubset,
+    ReplicaSetSubset, ReplicationControllerSubset, StatefulSetSubset, Template, TemplateMeta,
 };
 
 impl From<&Pod> for PodSubset {
@@ -27,13 +23,14 @@ impl From<&Pod> for PodSubset {
             node_name: non_empty(&pod.spec.node_name),
             priority: Some(pod.spec.priority),
             termination_grace_period_seconds: pod.spec.termination_grace_period_seconds,
+            tolerations: pod.spec.tolerations.clone(),
             readiness_gates: pod.spec.readiness_gates.clone(),
             ..PodSpec::default()
         };
         let status = PodStatus {
             phase: non_empty(&pod.status.phase),
             start_time: pod.status.start_time.map(Time),
-            conditions: pod.status.conditions.iter().map(condition).collect(),
+            conditions: pod.status.conditions.clone(),
             ..PodStatus::default()
         };
 
@@ -65,77 +62,36 @@ impl From<&Workload> for DeploymentSubset {
                 generation: workload.generation,
                 ..object_meta(&workload.metadata)
             },
-            spec: deployment_spec(workload),
-            status: deployment_status(workload),
+            spec: workload
+                .spec
+                .clone()
+                .map_template(|template| Template::from(&template)),
+            status: workload.status.clone(),
         }
-    }
-}
-
-fn deployment_spec(workload: &Workload) -> DeploymentSpec {
-    let spec = &workload.spec;
-    let rolling_update = spec.strategy.rolling_update.as_ref();
-
-    DeploymentSpec {
-        replicas: spec.replicas.map(saturating),
-        paused: spec.paused.unwrap_or_default(),
-        min_ready_seconds: spec.min_ready_seconds.map_or(0, saturating),
-        progress_deadline_seconds: spec.progress_deadline_seconds,
-        selector: label_selector(&spec.selector),
-        strategy: Strategy {
-            type_: non_empty(&spec.strategy.type_),
-            rolling_update: rolling_update.map(RollingUpdate::from),
-        },
-        template: Template::from(&spec.template),
-    }
-}
-
-fn deployment_status(workload: &Workload) -> DeploymentStatus {
-    let status = &workload.status;
-    let observed_generation = match &status.observed_generation {
-        Some(IntOrText::Int(number)) => Some(i64::from(*number)),
-        Some(IntOrText::Text(text)) => text.parse().ok(),
-        None => None,
-    };
-
-    DeploymentStatus {
-        observed_generation,
-        replicas: status.replicas,
-        updated_replicas: status.updated_replicas,
-        available_replicas: status.available_replicas,
-        conditions: status
-            .conditions
-            .iter()
-            .map(ConditionWithMessage::from)
-            .collect(),
     }
 }
 
 impl From<&Workload> for ReplicaSetSubset {
     fn from(set: &Workload) -> Self {
         let ReplicationControllerSubset { metadata, spec } = set.into();
-        let conditions = set
-            .status
-            .conditions
-            .iter()
-            .map(ConditionWithMessage::from)
-            .collect();
         Self {
             metadata,
             spec,
-            status: ReplicaSetStatus { conditions },
+            status: set.status.clone(),
         }
     }
 }
 
 impl From<&Workload> for ReplicationControllerSubset {
-    fn from(Workload { metadata, spec, .. }: &Workload) -> Self {
-        let spec = ReplicaSetSpec {
-            replicas: spec.replicas.map(saturating),
-            template: Template::from(&spec.template),
-        };
+    fn from(controller: &Workload) -> Self {
+        let spec = &controller.spec;
         Self {
-            metadata: object_meta(metadata),
-            spec,
+            metadata: object_meta(&controller.metadata),
+            spec: WorkloadSpec {
+                replicas: spec.replicas,
+                template: Template::from(&spec.template),
+                ..WorkloadSpec::default()
+            },
         }
     }
 }
@@ -177,33 +133,6 @@ impl From<&WorkloadTemplate> for Template {
     }
 }
 
-impl From<&belay_objects::RollingUpdate> for RollingUpdate {
-    fn from(update: &belay_objects::RollingUpdate) -> Self {
-        Self {
-            max_surge: update.max_surge.as_ref().map(int_or_string),
-            max_unavailable: update.max_unavailable.as_ref().map(int_or_string),
-        }
-    }
-}
-
-fn int_or_string(value: &IntOrText) -> IntOrString {
-    match value {
-        IntOrText::Int(count) => IntOrString::Int(*count),
-        IntOrText::Text(text) => IntOrString::String(text.clone()),
-    }
-}
-
-impl From<&WorkloadCondition> for ConditionWithMessage {
-    fn from(condition: &WorkloadCondition) -> Self {
-        Self {
-            type_: condition.type_.clone(),
-            status: condition.status.clone(),
-            reason: non_empty(&condition.reason),
-            message: None,
-        }
-    }
-}
-
 /// Returns a policy as a watch would receive it, so that the API's type validates its values and adds its defaults.
 pub fn handover_policy(policy: &HandoverPolicy) -> DeserializeGuard<belay_api::HandoverPolicy> {
     let converted = serde_json::to_value(policy).and_then(serde_json::from_value);
@@ -231,10 +160,6 @@ fn label_selector(selector: &LabelSelector) -> api::LabelSelector {
     }
 }
 
-fn saturating(count: u32) -> i32 {
-    i32::try_from(count).unwrap_or(i32::MAX)
-}
-
 impl ReplicaSetSubset {
     /// Returns a ReplicaSet of which only the identity is known.
     pub fn placeholder(namespace: &str, name: &str, uid: &str) -> Self {
@@ -246,8 +171,8 @@ impl ReplicaSetSubset {
         };
         Self {
             metadata,
-            spec: ReplicaSetSpec::default(),
-            status: ReplicaSetStatus::default(),
+            spec: WorkloadSpec::default(),
+            status: WorkloadStatus::default(),
         }
     }
 }
@@ -279,15 +204,5 @@ fn owner_reference(owner: &Owner) -> OwnerReference {
         uid: owner.uid.clone(),
         controller: Some(owner.controller),
         block_owner_deletion: None,
-    }
-}
-
-fn condition(condition: &PodCondition) -> Condition {
-    Condition {
-        type_: condition.type_.clone(),
-        status: condition.status.clone(),
-        reason: non_empty(&condition.reason),
-        message: non_empty(&condition.message),
-        last_transition_time: condition.last_transition_time.map(Time),
     }
 }

@@ -168,7 +168,7 @@ impl World {
             }
         }
         if matches!(answer, Answer::Allow(_)) && !attempt.dry_run && !attempt.refused_later {
-            self.terminate(attempt.pod);
+            self.api.terminate(attempt.pod, self.time);
         }
         self.record_state();
         Some(answer)

@@ -74,7 +74,7 @@ impl World {
             }
             UserAction::DeletePod(pod) => {
                 if pod < self.api.pods.len() {
-                    self.terminate(pod);
+                    self.api.terminate(pod, self.time);
                 }
             }
             UserAction::Startup(startup) => self.startup = startup.map(i64::from),

@@ -1,13 +1,13 @@
 //! Converts what the rules for scale-downs and node removals read: nodes, budgets and the restarts of containers.
 
-use belay_objects::{Node, Pod, PodDisruptionBudget};
+use belay_objects::{IntOrText, Node, Pod, PodCondition, PodDisruptionBudget};
 use k8s_openapi::api::policy::v1 as policy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{label_selector, non_empty, object_meta};
 use crate::watch::subset::{
-    ConditionWithMessage, ContainerState, ContainerStatus, InitContainer, NodeSpec, NodeStatus,
-    NodeSubset, PodSubset, StateDetails, Taint,
+    ContainerState, ContainerStatus, InitContainer, NodeStatus, NodeSubset, PodSubset, StateDetails,
 };
 
 impl PodSubset {
@@ -54,34 +54,21 @@ fn container_status(status: &belay_objects::ContainerStatus) -> ContainerStatus 
 
 impl From<&Node> for NodeSubset {
     fn from(node: &Node) -> Self {
-        let taints = node
-            .spec
-            .taints
-            .iter()
-            .map(|taint| Taint {
-                key: taint.key.clone(),
-                effect: taint.effect.clone(),
-            })
-            .collect();
         let conditions = node.status.conditions.iter().map(node_condition).collect();
 
         Self {
             metadata: object_meta(&node.metadata),
-            spec: NodeSpec {
-                unschedulable: node.spec.unschedulable,
-                taints,
-            },
+            spec: node.spec.clone(),
             status: NodeStatus { conditions },
         }
     }
 }
 
-fn node_condition(condition: &belay_objects::Condition) -> ConditionWithMessage {
-    ConditionWithMessage {
+fn node_condition(condition: &belay_objects::Condition) -> PodCondition {
+    PodCondition {
         type_: condition.type_.clone(),
         status: condition.status.clone(),
-        reason: non_empty(&condition.reason),
-        message: None,
+        ..PodCondition::default()
     }
 }
 
@@ -97,8 +84,8 @@ pub fn budget(budget: &PodDisruptionBudget) -> policy::PodDisruptionBudget {
         metadata: object_meta(metadata),
         spec: Some(policy::PodDisruptionBudgetSpec {
             selector: spec.selector.as_ref().map(label_selector),
-            min_available: spec.min_available.as_ref().map(super::int_or_string),
-            max_unavailable: spec.max_unavailable.as_ref().map(super::int_or_string),
+            min_available: spec.min_available.as_ref().map(int_or_string),
+            max_unavailable: spec.max_unavailable.as_ref().map(int_or_string),
             unhealthy_pod_eviction_policy: non_empty(&spec.unhealthy_pod_eviction_policy),
         }),
         status: Some(policy::PodDisruptionBudgetStatus {
@@ -125,4 +112,11 @@ fn budget_condition(condition: &belay_objects::Condition) -> Option<Condition> {
         message: String::new(),
         observed_generation: None,
     })
+}
+
+fn int_or_string(value: &IntOrText) -> IntOrString {
+    match value {
+        IntOrText::Int(count) => IntOrString::Int(*count),
+        IntOrText::Text(text) => IntOrString::String(text.clone()),
+    }
 }

@@ -1,35 +1,29 @@
 //! Belay's processes in the model: webhook replicas and controllers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use super::{Cluster, World, only_replica_set};
+use super::World;
 use crate::action::Action;
 use crate::answer::Answer;
 use crate::cost::COST_ANNOTATION;
 use crate::drain::{LocalHoldState, Moment};
+use crate::handover::LivePod;
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
-use crate::handover::{LivePod, Workload};
 use crate::hold::{Facts, Request, Rules, decide};
-use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
-use crate::policy::BudgetEffect;
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::after;
-use crate::view::hold::{
-    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, hold_name,
-};
+use crate::testing::cluster::{Cache, ClusterState, Lag};
+use crate::view::ScalerKind;
+use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 use crate::view::surge::SurgeRecord;
-use crate::view::{AutoscalerView, DeploymentView, PodView, ScalerKind};
 
 /// How long completed holds are kept here.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
-
-/// How many history steps an actor's caches lag: for the Deployment and autoscaler, for pods, and for holds.
-pub(super) type Lag = [u8; 3];
 
 /// A webhook replica, with its in-memory state and start time.
 #[derive(Debug, Default)]
@@ -43,77 +37,6 @@ pub(super) struct Replica {
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     pub(super) cache: Cache,
-}
-
-/// The position of each watch in the history. It only moves forward.
-#[derive(Debug, Default)]
-pub(super) struct Cache([usize; 3]);
-
-impl Cache {
-    fn advance(&mut self, history: &[Cluster], lag: Lag) -> CachedState {
-        let newest = history.len() - 1;
-        for (position, lag) in self.0.iter_mut().zip(lag) {
-            *position = (*position).max(newest.saturating_sub(usize::from(lag)));
-        }
-        let [spec, pods, holds] = self.0.map(|place| &history[place]);
-        CachedState {
-            deployment: spec.deployment.clone(),
-            autoscaler: spec.autoscaler.clone(),
-            pods: pods.pods.iter().map(|pod| pod.view.clone()).collect(),
-            node_removals: pods
-                .cordoned
-                .iter()
-                .map(|node| (*node, crate::testing::cordoned_long_ago()))
-                .collect(),
-            cordoned: pods.cordoned.clone(),
-            holds: holds.holds.clone(),
-        }
-    }
-}
-
-/// The objects in an actor's caches.
-#[derive(Clone, Debug)]
-pub(super) struct CachedState {
-    pub(super) deployment: DeploymentView,
-    autoscaler: Option<AutoscalerView>,
-    pods: Vec<PodView>,
-    cordoned: BTreeSet<&'static str>,
-    node_removals: BTreeMap<&'static str, NodeRemoval>,
-    pub(super) holds: Vec<HoldView>,
-}
-
-impl CachedState {
-    fn reverse(&mut self) {
-        self.pods.reverse();
-        self.holds.reverse();
-    }
-
-    fn with_workload<R>(&self, f: impl FnOnce(&Workload<'_>) -> R) -> R {
-        let set = only_replica_set();
-        let victims = self
-            .holds
-            .iter()
-            .filter(|hold| !hold.status.phase.is_released());
-        let leaving_nodes = victims
-            .map(|hold| hold.spec.victim_node.as_str())
-            .chain(self.cordoned.iter().copied());
-        f(&Workload {
-            deployment: &self.deployment,
-            replica_sets: vec![&set],
-            pods: self.pods.iter().collect(),
-            leaving_nodes: leaving_nodes.collect(),
-            node_removals: self
-                .node_removals
-                .iter()
-                .map(|(node, removal)| (*node, removal))
-                .collect(),
-            autoscaler: self.autoscaler.as_ref(),
-            exclusive_claim: None,
-            budget: BudgetEffect::None,
-            last_failure_at: None,
-            unreachable_nodes: BTreeSet::new(),
-        })
-    }
 }
 
 /// A write that returns an error.
@@ -158,47 +81,37 @@ impl World {
         let protection = self.protection();
         let now = self.now();
         let webhook = &mut self.replicas[replica];
-        let cached = webhook.cache.advance(&self.history, lag);
+        let cached = webhook.cache.read(&self.history, lag);
         let uptime = Duration::from_secs(u64::try_from(self.time - webhook.started).unwrap_or(0));
         let memory = webhook.memory.get(&*target.uid).copied();
-        let decide_with = |cached_state: &CachedState| {
-            cached_state.with_workload(|workload| {
-                let facts = Facts {
-                    synced: true,
-                    victim: cached_state.pods.iter().find(|pod| pod.name == target.name),
-                    workload: Some(workload),
-                    protection: protection.as_ref(),
-                    hold: cached_state
-                        .holds
-                        .iter()
-                        .find(|hold| hold.spec.victim_uid == *target.uid),
-                    opt_in_error: None,
-                    controller_is_stopped: false,
-                    assumes_drain: false,
-                };
-                let (name, uid) = (&*target.name, Some(&*target.uid));
-                let request = Request {
-                    namespace: "shop",
-                    name,
-                    uid,
-                    dry_run: false,
-                    evictor: "drainer",
-                    grace_period_seconds: None,
-                };
-                decide(
-                    &request,
-                    &Rules::default(),
-                    &facts,
-                    memory.as_ref(),
-                    Moment { wall: now, uptime },
-                )
-            })
+        let decide_with = |reversed: bool| {
+            let facts = Facts {
+                synced: true,
+                victim: cached.pods.iter().find(|pod| pod.name == target.name),
+                workload: Some(&cached.workload(reversed)),
+                protection: protection.as_ref(),
+                hold: cached
+                    .holds
+                    .iter()
+                    .find(|hold| hold.spec.victim_uid == *target.uid),
+                opt_in_error: None,
+                controller_is_stopped: false,
+                assumes_drain: false,
+            };
+            let request = Request {
+                namespace: "shop",
+                name: &target.name,
+                uid: Some(&target.uid),
+                dry_run: false,
+                evictor: "drainer",
+                grace_period_seconds: None,
+            };
+            let moment = Moment { wall: now, uptime };
+            decide(&request, &Rules::default(), &facts, memory.as_ref(), moment)
         };
-        let decision = decide_with(&cached);
-        let mut reversed = cached.clone();
-        reversed.reverse();
+        let decision = decide_with(false);
         assert_eq!(
-            decide_with(&reversed),
+            decide_with(true),
             decision,
             "the same input gives the same answer, in any order of the caches"
         );
@@ -211,7 +124,7 @@ impl World {
                 hold.spec.victim_uid == spec.victim_uid && cached.holds.contains(hold)
             };
             self.cluster.holds.retain(|hold| !is_earlier(hold));
-            self.create_hold(spec);
+            self.cluster.create_hold(None, spec, now);
         }
         self.watch_answer(pod_index, &decision.answer, lag);
         if let Some(hold) = self
@@ -220,33 +133,16 @@ impl World {
             .iter()
             .position(|hold| hold.spec.victim_uid == *target.uid)
         {
-            let version = self.cluster.next_serial().to_string();
+            let version = self.cluster.next().to_string();
             let hold = &mut self.cluster.holds[hold];
             hold.status.last_requested_at = Some(now);
             hold.resource_version = version;
         }
         if matches!(decision.answer, Answer::Allow(_)) && !refused_later {
             self.watch_allowed_eviction(&target.uid);
-            self.cluster.delete(pod_index, self.time);
+            self.cluster.terminate(pod_index, self.time);
         }
         self.checkpoint();
-    }
-
-    fn create_hold(&mut self, spec: HoldSpec) {
-        let name = hold_name(HoldReason::Handover, &spec.victim_name, &spec.victim_uid);
-        if self.cluster.holds.iter().any(|hold| hold.name == name) {
-            return;
-        }
-        let serial = self.cluster.next_serial();
-        self.cluster.holds.push(HoldView {
-            namespace: "shop".into(),
-            name,
-            uid: format!("hold-{serial}"),
-            resource_version: serial.to_string(),
-            spec,
-            status: HoldStatus::default(),
-            created_at: jiff::Timestamp::UNIX_EPOCH,
-        });
     }
 
     /// Restarts a webhook replica, which loses its in-memory state.
@@ -257,7 +153,7 @@ impl World {
         };
     }
 
-    fn plan(&self, cached: &CachedState, live: Option<&[LivePod]>) -> Plan {
+    fn plan(&self, cached: &ClusterState, reversed: bool, live: Option<&[LivePod]>) -> Plan {
         let protection = self.protection();
         let rules = HandoverRules {
             history_ttl: HISTORY,
@@ -269,24 +165,24 @@ impl World {
                 .iter()
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
-        let holds: Vec<_> = cached
+        let mut holds: Vec<_> = cached
             .holds
             .iter()
             .map(|hold| (hold, victim(hold)))
             .collect();
-        cached.with_workload(|workload| {
-            let (workload, protection) = (Some(workload), protection.as_ref());
-            reconcile(&Input {
-                is_karpenter_outdated: None,
-                workload,
-                protection,
-                holds,
-                live,
-                refused: None,
-                rules: &rules,
-                now: self.now(),
-                outlook: None,
-            })
+        if reversed {
+            holds.reverse();
+        }
+        reconcile(&Input {
+            is_karpenter_outdated: None,
+            workload: Some(&cached.workload(reversed)),
+            protection: protection.as_ref(),
+            holds,
+            live,
+            refused: None,
+            rules: &rules,
+            now: self.now(),
+            outlook: None,
         })
     }
 
@@ -297,21 +193,19 @@ impl World {
         lag: Lag,
         fault: Option<Fault>,
     ) -> usize {
-        let cached = self.leaders[leader].cache.advance(&self.history, lag);
-        let mut reversed = cached.clone();
-        reversed.reverse();
-        let mut plan = self.plan(&cached, None);
+        let cached = self.leaders[leader].cache.read(&self.history, lag);
+        let mut plan = self.plan(&cached, false, None);
         assert_eq!(
-            self.plan(&reversed, None),
+            self.plan(&cached, true, None),
             plan,
             "the same input gives the same plan, in any order of the caches"
         );
         if plan.needs_live_pods {
             let live: Vec<_> = self.cluster.pods.iter().map(super::Pod::live).collect();
-            plan = self.plan(&cached, Some(&live));
+            plan = self.plan(&cached, false, Some(&live));
             let live: Vec<_> = live.into_iter().rev().collect();
             assert_eq!(
-                self.plan(&reversed, Some(&live)),
+                self.plan(&cached, true, Some(&live)),
                 plan,
                 "the same live read gives the same plan"
             );
@@ -334,7 +228,7 @@ impl World {
                 }
                 let injected_fault = fault.filter(|fault| fault.write == writes);
                 writes += 1;
-                let is_cache_current = lag == [0; 3];
+                let is_cache_current = lag == [0; 5];
                 let performed = injected_fault.is_none_or(|fault| fault.performed)
                     && self.apply(action, is_cache_current);
                 self.checkpoint();
@@ -350,7 +244,7 @@ impl World {
     fn apply(&mut self, action: Action, is_cache_current: bool) -> bool {
         match action {
             Action::UpdateHold { hold, status } => {
-                let version = self.cluster.next_serial().to_string();
+                let version = self.cluster.next().to_string();
                 let holds = self.cluster.holds.iter_mut();
                 let Some(stored) = holds.into_iter().find(|one| one.object() == hold) else {
                     return false;
@@ -387,7 +281,9 @@ impl World {
                     "a hold was deleted in the middle of its drain"
                 );
             }
-            Action::CreateHold { spec, .. } => self.create_hold(spec),
+            Action::CreateHold { spec, .. } => {
+                self.cluster.create_hold(None, spec, after(self.time))
+            }
             Action::Surge {
                 scaler_kind,
                 object,
@@ -441,7 +337,7 @@ impl World {
             Action::CopySurge {
                 workload, record, ..
             } => {
-                let version = self.cluster.next_serial().to_string();
+                let version = self.cluster.next().to_string();
                 let target = &mut self.cluster.deployment;
                 if crate::handover::scale::workload_object_ref(target) != workload {
                     return false;

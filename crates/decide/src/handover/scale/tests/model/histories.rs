@@ -4,9 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use super::belay::{Fault, HISTORY, Lag};
+use super::belay::{Fault, HISTORY};
 use super::{Config, NODES, REPLICAS, World};
 use crate::handover::HandoverRules;
+use crate::testing::cluster::Lag;
 use crate::testing::runner;
 use crate::view::hold::HoldView;
 
@@ -67,8 +68,8 @@ impl World {
             Step::Pause => self.advance(HandoverRules::default().abandon_after.as_secs()),
             Step::Night => self.advance(HISTORY.as_secs() + 1),
             Step::Begin(pod) => {
-                self.request_eviction(0, pod, [0; 3], true);
-                self.run_controller(0, [0; 3], None);
+                self.request_eviction(0, pod, [0; 5], true);
+                self.run_controller(0, [0; 5], None);
             }
             Step::Ask {
                 replica,
@@ -79,7 +80,7 @@ impl World {
             Step::Drain(node) => {
                 for index in (0..self.cluster.pods.len()).rev() {
                     if self.cluster.pods[index].view.node.as_deref() == Some(NODES[node]) {
-                        self.request_eviction(0, index, [0; 3], false);
+                        self.request_eviction(0, index, [0; 5], false);
                     }
                 }
             }
@@ -95,7 +96,7 @@ impl World {
             Step::Apply => self.set_as_user(self.invariants.wanted.unwrap_or(REPLICAS)),
             Step::Load(load) => {
                 self.invariants.disrupted = true;
-                self.cluster.load = load;
+                self.load = load;
             }
             Step::Protect(on) => {
                 self.invariants.disrupted |= !on;
@@ -104,7 +105,7 @@ impl World {
             Step::DeletePod(index) => {
                 self.invariants.disrupted = true;
                 if index < self.cluster.pods.len() {
-                    self.cluster.delete(index, self.time);
+                    self.cluster.terminate(index, self.time);
                 }
             }
             Step::Startup(startup) => {
@@ -181,10 +182,10 @@ impl World {
                 self.config.deadline_seconds
             );
             for index in victims {
-                self.request_eviction(usize::from(self.time % 2 == 0), index, [0; 3], false);
+                self.request_eviction(usize::from(self.time % 2 == 0), index, [0; 5], false);
             }
             if with_controller {
-                self.run_controller(0, [0; 3], None);
+                self.run_controller(0, [0; 5], None);
             }
             self.round();
         }
@@ -195,7 +196,7 @@ impl World {
         self.unprotected = false;
         self.run_until_stable();
         assert_eq!(
-            self.run_controller(0, [0; 3], None),
+            self.run_controller(0, [0; 5], None),
             0,
             "a stable cluster needs no writes"
         );
@@ -210,7 +211,7 @@ impl World {
             self.time += pause;
             self.settle();
             for _ in 0..12 {
-                self.run_controller(0, [0; 3], None);
+                self.run_controller(0, [0; 5], None);
                 self.round();
             }
         }
@@ -242,7 +243,7 @@ fn generous_configs() -> impl Strategy<Value = Config> {
 
 fn lags() -> impl Strategy<Value = Lag> {
     let watch_lag = || prop_oneof![3 => Just(0_u8), 1 => 0..20_u8];
-    prop_oneof![2 => Just([0; 3]), 1 => [watch_lag(), watch_lag(), watch_lag()]]
+    prop_oneof![2 => Just([0; 5]), 1 => proptest::array::uniform5(watch_lag())]
 }
 
 fn faults() -> impl Strategy<Value = Option<Fault>> {
@@ -327,7 +328,7 @@ proptest! {
         world.drain_to_the_end(led);
         world.run_until_stable();
         for who in 0..2 {
-            prop_assert_eq!(world.run_controller(who, [0; 3], None), 0, "a stable cluster needs no writes");
+            prop_assert_eq!(world.run_controller(who, [0; 5], None), 0, "a stable cluster needs no writes");
         }
         prop_assert_eq!(world.cluster.scaled_field(), world.invariants.wanted.or(Some(REPLICAS)), "user's value was lost");
         prop_assert_eq!(&*world.record(), &None);
@@ -367,7 +368,7 @@ proptest! {
         let mut world = World::new(config, startup);
         world.invariants.disrupted = true;
         // End with an eviction that is requested once and abandoned, as Cluster Autoscaler does.
-        for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { leader: 0, lag: [0; 3], fault: None }]) {
+        for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { leader: 0, lag: [0; 5], fault: None }]) {
             world.step(step);
         }
         world.start_over();
@@ -406,11 +407,11 @@ proptest! {
         for second in 0..(deadline_seconds + 5) * replicas.unsigned_abs() + 20 {
             if second == 0 || !asks_once && second % 5 == 0 {
                 for index in on_drained_node(&world) {
-                    world.request_eviction(usize::from(second % 2 == 0), index, [0; 3], is_denied_by_budget);
+                    world.request_eviction(usize::from(second % 2 == 0), index, [0; 5], is_denied_by_budget);
                 }
             }
             // The controller reconciles again after each of its writes.
-            prop_assert!((0..30).any(|_| world.run_controller(0, [0; 3], None) == 0), "the writes do not stop");
+            prop_assert!((0..30).any(|_| world.run_controller(0, [0; 5], None) == 0), "the writes do not stop");
             world.round();
             world.checkpoint();
             prop_assert!(world.cluster.available(world.now()) >= replicas, "availability dropped at {}", second);
@@ -437,7 +438,7 @@ proptest! {
             world.step(step);
         }
         for _ in 0..90 {
-            world.step(Step::Lead { leader: 0, lag: [0; 3], fault: None });
+            world.step(Step::Lead { leader: 0, lag: [0; 5], fault: None });
             world.step(Step::Round);
         }
         let is_left = |pod: &super::Pod| pod.view.node.as_deref().is_some_and(|node| world.cluster.cordoned.contains(node));
@@ -457,7 +458,7 @@ fn histories_cover_every_outcome_and_response() {
         vec(any_step(), 60..150),
     );
     let mut reasons = std::collections::BTreeSet::new();
-    let mut counts = [0; 3];
+    let mut counts = [0; 5];
     for _ in 0..400 {
         let (config, startup, history) =
             strategy.new_tree(&mut runner).expect("a history").current();

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
-use super::belay::Lag;
 use crate::answer::{Allowed, Answer};
 use crate::handover::deadlines::TURN_OVERHEAD_SECONDS;
+use crate::testing::cluster::Lag;
 use crate::view::hold::HoldStatus;
 use crate::view::surge::SurgeRecord;
 
@@ -129,7 +129,7 @@ impl World {
             let is_running = |uid: &&str| {
                 self.cluster
                     .find(uid)
-                    .is_some_and(|at| self.cluster.is_active(at))
+                    .is_some_and(|at| self.cluster.pods[at].is_active())
             };
             let victims = self
                 .cluster
@@ -175,7 +175,7 @@ impl World {
         let is_running = |uid: &String| {
             self.cluster
                 .find(uid)
-                .is_some_and(|at| self.cluster.is_active(at))
+                .is_some_and(|at| self.cluster.pods[at].is_active())
         };
         let expected_uids = self
             .invariants
@@ -223,7 +223,7 @@ impl World {
             .drain_started_at
             .entry(victim.uid.to_string())
             .or_insert(self.time);
-        if lag == [0; 3] {
+        if lag == [0; 5] {
             assert!(
                 self.now() < self.limit(self.turn_start(drain_start)),
                 "the pod is held beyond its turn's timeout"

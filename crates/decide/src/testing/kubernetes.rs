@@ -6,164 +6,175 @@
 
 use std::collections::BTreeSet;
 
-use super::World;
-use super::cluster::{Api, NODES, Pod, ReplicaSet};
+use jiff::Timestamp;
+
+use super::after;
+use super::cluster::{Api, Pod, ReplicaSet};
+use crate::cost::{CostPod, removal};
 use crate::node_affinity::{self, HandoverState};
-use crate::testing::after;
-use crate::view::{PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy};
+use crate::ownership::Record;
+use crate::view::{PodPhase, PodView, ReplicaSetView, Strategy};
 
 /// `maxSurge`; `maxUnavailable` is 0.
 const SURGE: i32 = 1;
 
-impl World {
+impl Api {
     /// Runs one sync of the Deployment controller.
-    pub(super) fn roll_out(&mut self) {
-        let before = self.api.deployment.clone();
-        sync_deployment(&mut self.api);
-        if self.api.deployment != before {
-            self.api.deployment_written();
+    pub(crate) fn roll_out(&mut self) {
+        let before = self.deployment.clone();
+        sync_deployment(self);
+        if self.deployment != before {
+            self.deployment_written();
         }
-        self.record_state();
     }
 
-    /// Runs one sync of the ReplicaSet controller for every ReplicaSet.
-    pub(super) fn replicate(&mut self) {
-        let now = after(self.time);
-        for index in 0..self.api.sets.len() {
-            let set = self.api.sets[index].clone();
-            let mut active: Vec<usize> = (0..self.api.pods.len())
-                .filter(|pod| {
-                    let view = &self.api.pods[*pod].view;
-                    view.replica_set.as_deref() == Some(&*set.view.uid)
-                        && !view.terminating
-                        && !view.is_finished()
-                })
-                .collect();
-            let available = |pod: &&usize| {
-                self.api.pods[**pod]
-                    .view
-                    .is_available(self.api.deployment.min_ready_seconds, now)
-            };
-            self.api.sets[index].available = active.iter().filter(available).count() as i32;
-            self.api.sets[index].pods = active.len() as i32;
-            let is_rejected = self.api.rejects_pods && (active.len() as i32) < set.desired;
-            self.api.sets[index].view.failure = is_rejected.then(|| "exceeded quota".into());
+    /// Runs one sync of the ReplicaSet controller for every ReplicaSet. A new pod is ready `startup` seconds after its
+    /// binding, or never.
+    pub(crate) fn replicate(&mut self, time: i64, startup: Option<i64>) {
+        let now = after(time);
+        let surplus = self.surplus_pods(now);
+
+        for index in 0..self.sets.len() {
+            let active = self.active_pods(&self.sets[index]);
+            let min_ready = self.deployment.min_ready_seconds;
+            let is_available = |pod: &&usize| self.pods[**pod].view.is_available(min_ready, now);
+            let available = active.iter().filter(is_available).count();
+
+            let set = &mut self.sets[index];
+            set.available = available as i32;
+            set.pods = active.len() as i32;
+            let is_rejected = self.rejects_pods && set.pods < set.desired;
+            set.view.failure = is_rejected.then(|| "exceeded quota".into());
+
             if !is_rejected {
-                for _ in active.len() as i32..set.desired {
-                    self.create_pod(&set);
+                let set = set.clone();
+                for _ in set.pods..set.desired {
+                    self.create_pod(&set.view, now, startup);
                 }
             }
-            // Deletion order: unbound, then not ready, then most recently ready.
-            active.sort_by_key(|pod| {
-                let view = &self.api.pods[*pod].view;
-                (
-                    view.node.is_some(),
-                    view.ready_since.is_some(),
-                    view.ready_since.map(std::cmp::Reverse),
-                )
-            });
-            let surplus = active.len().saturating_sub(set.desired as usize);
-            for pod in active.into_iter().take(surplus) {
-                self.terminate(pod);
-            }
         }
-        self.record_state();
+
+        for pod in surplus {
+            self.terminate(pod, time);
+        }
     }
 
-    fn create_pod(&mut self, set: &ReplicaSet) {
-        let id = self.api.next();
-        let hash = set.view.template_hash.as_deref().unwrap_or_default();
-        let holds: Vec<_> = self.api.holds.iter().collect();
+    fn active_pods(&self, set: &ReplicaSet) -> Vec<usize> {
+        let is_member = |pod: &Pod| pod.view.replica_set.as_deref() == Some(&*set.view.uid);
+        (0..self.pods.len())
+            .filter(|index| self.pods[*index].is_active() && is_member(&self.pods[*index]))
+            .collect()
+    }
+
+    /// Returns the pods that the next sync of the ReplicaSets deletes.
+    pub(crate) fn surplus_pods(&self, now: Timestamp) -> Vec<usize> {
+        let mut surplus = Vec::new();
+        for set in &self.sets {
+            let active = self.active_pods(set);
+            let count = active.len().saturating_sub(set.desired as usize);
+            if count == 0 {
+                continue;
+            }
+
+            let live: Vec<CostPod> = active.iter().map(|at| self.pods[*at].live().pod).collect();
+            let pods: Vec<&CostPod> = live.iter().collect();
+            let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now);
+            surplus.extend(order.concat().into_iter().take(count).map(|at| active[at]));
+        }
+        surplus
+    }
+
+    fn create_pod(&mut self, set: &ReplicaSetView, now: Timestamp, startup: Option<i64>) {
+        let id = self.next();
+        let hash = set.template_hash.as_deref().unwrap_or_default();
+        let holds: Vec<_> = self.holds.iter().collect();
         let workload = HandoverState {
             holds: &holds,
-            leaving_nodes: &self.api.cordoned,
+            leaving_nodes: &self.cordoned,
         };
         let avoid = node_affinity::nodes_to_avoid(&workload, |_| false)
             .into_iter()
             .collect();
+
         let view = PodView {
-            unready_since: None,
-            has_busy_hints: false,
-            is_busy: false,
-            scale_down_mark: ScaleDownMark::Free,
-            namespace: "shop".into(),
-            name: format!("{}-{id}", set.view.name).into(),
             uid: format!("pod{id}-{hash}").into(),
             node: None,
-            replica_set: Some(set.view.uid.clone()),
-            template_hash: set.view.template_hash.clone(),
+            replica_set: Some(set.uid.clone()),
             phase: PodPhase::Pending,
             ready_since: None,
-            terminating: false,
-            unschedulable: false,
-            problem: None,
-            startup: crate::view::Startup::Unknown,
-            created_at: after(self.time),
-            hold_mark: None,
-            do_not_disrupt: None,
-            shutdown: <_>::default(),
+            created_at: now,
+            ..super::pod(&format!("{}-{id}", set.name), hash, "")
         };
-        self.api.pods.push(Pod {
+        self.pods.push(Pod {
             view,
             avoid,
             bound_at: 0,
-            startup: self.startup,
+            startup,
             gone_at: None,
+            deletion_cost: None,
+            record: Record::default(),
+            version: id,
         });
     }
 
     /// Starts deleting a pod, for the ReplicaSet controller or an eviction.
-    pub(super) fn terminate(&mut self, pod: usize) {
-        let (time, grace) = (self.time, self.config.termination_seconds);
-        let pod = &mut self.api.pods[pod];
+    pub(crate) fn terminate(&mut self, index: usize, time: i64) {
+        let pod = &mut self.pods[index];
         pod.view.terminating = true;
-        let grace = if pod.view.node.is_some() { grace } else { 0 };
+        let grace = if pod.view.node.is_some() {
+            self.termination_seconds
+        } else {
+            0
+        };
         pod.gone_at.get_or_insert(time + grace);
+        self.pod_written(index);
     }
 
     /// Runs the scheduler and kubelets, which bind, start and remove pods.
-    pub(super) fn run_pods(&mut self) {
-        let time = self.time;
-        self.api
-            .pods
+    pub(crate) fn run_pods(&mut self, time: i64) {
+        self.pods
             .retain(|pod| pod.gone_at.is_none_or(|removed_at| removed_at > time));
-        for index in 0..self.api.pods.len() {
-            let pod = &self.api.pods[index];
-            if pod.view.node.is_none() && !pod.view.terminating {
-                let node = self.fitting_node(pod);
-                let pod = &mut self.api.pods[index];
+
+        for index in 0..self.pods.len() {
+            let before = self.pods[index].view.clone();
+            if before.node.is_some() {
+                run_containers(&mut self.pods[index], time);
+            } else if !before.terminating {
+                let node = self.fitting_node(&self.pods[index]);
+                let pod = &mut self.pods[index];
                 pod.view.unschedulable = node.is_none();
                 pod.view.node = node.map(Into::into);
                 pod.bound_at = time;
-                continue;
             }
-            let pod = &mut self.api.pods[index];
-            if pod.view.node.is_some() {
-                pod.view.phase = PodPhase::Running;
-                let ready = pod
-                    .startup
-                    .is_some_and(|startup| pod.bound_at + startup <= time);
-                if ready && pod.view.ready_since.is_none() && !pod.view.terminating {
-                    pod.view.ready_since = Some(after(time));
-                }
+
+            if self.pods[index].view != before {
+                self.pod_written(index);
             }
         }
-        self.record_state();
     }
 
     /// Returns the emptiest node that is not cordoned. Nodes that the pod prefers to avoid come last.
     fn fitting_node(&self, pod: &Pod) -> Option<&'static str> {
-        NODES
-            .into_iter()
-            .filter(|node| !self.api.cordoned.contains(node))
-            .min_by_key(|node| (pod.avoid.contains(*node), self.pods_on(node).count()))
-    }
-
-    fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Pod> {
-        self.api
-            .pods
+        let pods_on = |node| {
+            let pods = self.pods.iter();
+            pods.filter(|pod| pod.view.node.as_deref() == Some(node))
+                .count()
+        };
+        self.nodes
             .iter()
-            .filter(move |pod| pod.view.node.as_deref() == Some(node))
+            .copied()
+            .filter(|node| !self.cordoned.contains(node))
+            .min_by_key(|node| (pod.avoid.contains(*node), pods_on(node)))
+    }
+}
+
+fn run_containers(pod: &mut Pod, time: i64) {
+    pod.view.phase = PodPhase::Running;
+    let is_ready = pod
+        .startup
+        .is_some_and(|startup| pod.bound_at + startup <= time);
+    if is_ready && !pod.view.terminating {
+        pod.view.ready_since.get_or_insert(after(time));
     }
 }
 

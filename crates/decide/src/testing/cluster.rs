@@ -6,55 +6,98 @@ use std::sync::LazyLock;
 
 use jiff::Timestamp;
 
-use super::Config;
-use crate::handover::Workload;
+use crate::cost::{CostOwner, CostPod, Readiness};
+use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
+use crate::ownership::Record;
 use crate::policy::BudgetEffect;
 use crate::testing::{cordoned_long_ago, deployment};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
 use crate::view::{
-    DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy,
+    AutoscalerView, DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView,
+    ScaleDownMark, Strategy,
 };
 
 static CORDON: LazyLock<NodeRemoval> = LazyLock::new(cordoned_long_ago);
 
-pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
+pub(crate) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
 #[derive(Clone, Debug)]
-pub(super) struct ReplicaSet {
-    pub(super) view: ReplicaSetView,
+pub(crate) struct ReplicaSet {
+    pub(crate) view: ReplicaSetView,
     /// The application version of the pod template.
-    pub(super) release: u8,
+    pub(crate) release: u8,
     /// `spec.replicas`.
-    pub(super) desired: i32,
+    pub(crate) desired: i32,
     /// Annotation `deployment.kubernetes.io/desired-replicas`.
-    pub(super) desired_replicas_annotation: i32,
+    pub(crate) desired_replicas_annotation: i32,
     /// The Deployment's records as copied to it: the Deployment controller copies all annotations to the newest
     /// ReplicaSet, and `kubectl rollout undo` copies them back.
-    pub(super) records: Vec<HandoverRecord>,
+    pub(crate) records: Vec<HandoverRecord>,
     /// `status.replicas`.
-    pub(super) pods: i32,
+    pub(crate) pods: i32,
     /// `status.availableReplicas`.
-    pub(super) available: i32,
+    pub(crate) available: i32,
 }
 
 /// A pod with its scheduler and kubelet state.
 #[derive(Clone, Debug)]
-pub(super) struct Pod {
-    pub(super) view: PodView,
+pub(crate) struct Pod {
+    pub(crate) view: PodView,
     /// The nodes that the pod creation webhook told the pod to avoid.
-    pub(super) avoid: BTreeSet<String>,
-    pub(super) bound_at: i64,
+    pub(crate) avoid: BTreeSet<String>,
+    pub(crate) bound_at: i64,
     /// Seconds from binding to readiness. `None` if the pod never becomes ready.
-    pub(super) startup: Option<i64>,
+    pub(crate) startup: Option<i64>,
     /// When a terminating pod is removed.
-    pub(super) gone_at: Option<i64>,
+    pub(crate) gone_at: Option<i64>,
+    pub(crate) deletion_cost: Option<Box<str>>,
+    pub(crate) record: Record,
+    pub(crate) version: u64,
+}
+
+impl Pod {
+    /// Returns the pod as a live read shows it.
+    pub(crate) fn live(&self) -> LivePod {
+        let view = &self.view;
+        let readiness = match view.ready_since {
+            Some(since) => Readiness::Ready(Some(since)),
+            None => Readiness::NotReady(None),
+        };
+        LivePod {
+            pod: CostPod {
+                namespace: view.namespace.clone(),
+                name: view.name.clone(),
+                uid: view.uid.clone(),
+                set: view.replica_set.clone(),
+                node: view.node.clone(),
+                phase: view.phase,
+                terminating: view.terminating,
+                readiness,
+                restarts: 0,
+                sidecar_restarts: 0,
+                created: view.created_at,
+                priority: 0,
+                cost_owner: CostOwner::read(self.deletion_cost.as_deref(), &self.record),
+                movable: true,
+                hold: None,
+                blocked_since: None,
+            },
+            value: self.deletion_cost.clone(),
+            record: self.record.clone(),
+            resource_version: self.version.to_string().into(),
+        }
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        !self.view.terminating && !self.view.is_finished()
+    }
 }
 
 impl ReplicaSet {
     /// Returns the ReplicaSet as a watch would currently show it.
-    pub(super) fn current_view(&self) -> ReplicaSetView {
+    pub(crate) fn current_view(&self) -> ReplicaSetView {
         let resource_version = format!("{:?} {}", self.view.revision, self.desired).into();
         ReplicaSetView {
             replicas: self.desired,
@@ -66,36 +109,39 @@ impl ReplicaSet {
 
 /// All objects.
 #[derive(Debug)]
-pub(super) struct Api {
-    pub(super) deployment: DeploymentView,
+pub(crate) struct Api {
+    pub(crate) nodes: &'static [&'static str],
+    /// How long a pod takes to terminate.
+    pub(crate) termination_seconds: i64,
+    pub(crate) deployment: DeploymentView,
+    pub(crate) autoscaler: Option<AutoscalerView>,
     /// The application version of the Deployment's pod template.
-    pub(super) release: u8,
-    pub(super) sets: Vec<ReplicaSet>,
-    pub(super) pods: Vec<Pod>,
-    pub(super) cordoned: BTreeSet<&'static str>,
+    pub(crate) release: u8,
+    pub(crate) sets: Vec<ReplicaSet>,
+    pub(crate) pods: Vec<Pod>,
+    pub(crate) cordoned: BTreeSet<&'static str>,
     /// The removal signals of `node-1`.
-    pub(super) removal: Option<NodeRemoval>,
+    pub(crate) removal: Option<NodeRemoval>,
     /// A quota rejects all new pods.
-    pub(super) rejects_pods: bool,
-    pub(super) holds: Vec<HoldView>,
+    pub(crate) rejects_pods: bool,
+    pub(crate) holds: Vec<HoldView>,
     /// Source of resource versions and UIDs.
     counter: u64,
 }
 
 impl Api {
-    pub(super) fn new(config: &Config) -> Self {
-        let strategy = if config.recreate {
-            Strategy::Recreate
-        } else {
-            Strategy::RollingUpdate {
-                max_surge: IntOrPercent::Int(1),
-                max_unavailable: IntOrPercent::Int(0),
-            }
-        };
+    /// Creates a Deployment with one replica that has not been rolled out yet.
+    pub(crate) fn new(min_ready_seconds: i32, termination_seconds: i64) -> Self {
         Self {
+            nodes: &NODES,
+            termination_seconds,
+            autoscaler: None,
             deployment: DeploymentView {
-                strategy,
-                min_ready_seconds: config.min_ready,
+                strategy: Strategy::RollingUpdate {
+                    max_surge: IntOrPercent::Int(1),
+                    max_unavailable: IntOrPercent::Int(0),
+                },
+                min_ready_seconds,
                 revision: None,
                 status: crate::view::DeploymentStatus::default(),
                 ..deployment("shop", "web")
@@ -112,34 +158,42 @@ impl Api {
     }
 
     /// Returns a unique number.
-    pub(super) fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         self.counter += 1;
         self.counter
     }
 
     /// Increments the Deployment's `resourceVersion`.
-    pub(super) fn deployment_written(&mut self) {
+    pub(crate) fn deployment_written(&mut self) {
         self.deployment.resource_version = self.next().to_string();
     }
 
+    /// Increments a pod's `resourceVersion`, and updates its view.
+    pub(crate) fn pod_written(&mut self, index: usize) {
+        let version = self.next();
+        let pod = &mut self.pods[index];
+        pod.version = version;
+        pod.view.scale_down_mark = ScaleDownMark::read(pod.deletion_cost.as_deref(), &pod.record);
+    }
+
     /// Returns the index of the ReplicaSet whose pod template matches the Deployment's.
-    pub(super) fn newest(&self) -> Option<usize> {
+    pub(crate) fn newest(&self) -> Option<usize> {
         let slot = self.deployment.slot.as_deref();
         self.sets
             .iter()
             .position(|set| set.release == self.release && set.view.slot.as_deref() == slot)
     }
 
-    pub(super) fn pod(&self, uid: &str) -> Option<&Pod> {
+    pub(crate) fn pod(&self, uid: &str) -> Option<&Pod> {
         self.pods.iter().find(|pod| *pod.view.uid == *uid)
     }
 
-    pub(super) fn hold_of(&self, uid: &str) -> Option<&HoldView> {
+    pub(crate) fn hold_of(&self, uid: &str) -> Option<&HoldView> {
         self.holds.iter().find(|hold| hold.spec.victim_uid == uid)
     }
 
     /// Records a hold like a webhook replica. Does nothing if a hold with the same name exists.
-    pub(super) fn create_hold(
+    pub(crate) fn create_hold(
         &mut self,
         earlier: Option<&ObjectRef>,
         spec: HoldSpec,
@@ -163,7 +217,7 @@ impl Api {
     }
 
     /// Returns whether another pod is available on a different node that is not cordoned.
-    pub(super) fn has_available_replacement(&self, victim: &PodView, now: Timestamp) -> bool {
+    pub(crate) fn has_available_replacement(&self, victim: &PodView, now: Timestamp) -> bool {
         self.pods.iter().map(|pod| &pod.view).any(|pod| {
             pod.uid != victim.uid
                 && !pod.terminating
@@ -176,7 +230,7 @@ impl Api {
         })
     }
 
-    pub(super) fn running(&self) -> usize {
+    pub(crate) fn running(&self) -> usize {
         self.pods
             .iter()
             .filter(|pod| pod.view.phase == PodPhase::Running)
@@ -184,7 +238,7 @@ impl Api {
     }
 
     /// Returns the current objects, sharing unchanged ones with `previous`.
-    pub(super) fn state(&self, previous: Option<&ClusterState>) -> ClusterState {
+    pub(crate) fn state(&self, previous: Option<&ClusterState>) -> ClusterState {
         fn shared<T: PartialEq>(previous: Option<&Rc<T>>, current: T) -> Rc<T> {
             previous
                 .filter(|before| ***before == current)
@@ -205,6 +259,7 @@ impl Api {
             ),
             cordoned: shared(previous.map(|state| &state.cordoned), self.cordoned.clone()),
             removal: self.removal.clone(),
+            autoscaler: self.autoscaler.clone(),
             holds: shared(previous.map(|state| &state.holds), self.holds.clone()),
         }
     }
@@ -212,18 +267,20 @@ impl Api {
 
 /// The objects of each kind at one moment.
 #[derive(Clone, Debug)]
-pub(super) struct ClusterState {
-    pub(super) deployment: Rc<DeploymentView>,
-    pub(super) sets: Rc<Vec<ReplicaSetView>>,
-    pub(super) pods: Rc<Vec<PodView>>,
-    pub(super) cordoned: Rc<BTreeSet<&'static str>>,
-    pub(super) removal: Option<NodeRemoval>,
-    pub(super) holds: Rc<Vec<HoldView>>,
+pub(crate) struct ClusterState {
+    pub(crate) deployment: Rc<DeploymentView>,
+    /// It lags like the Deployment.
+    pub(crate) autoscaler: Option<AutoscalerView>,
+    pub(crate) sets: Rc<Vec<ReplicaSetView>>,
+    pub(crate) pods: Rc<Vec<PodView>>,
+    pub(crate) cordoned: Rc<BTreeSet<&'static str>>,
+    pub(crate) removal: Option<NodeRemoval>,
+    pub(crate) holds: Rc<Vec<HoldView>>,
 }
 
 impl ClusterState {
     /// Returns the workload as a cache presents it. `reversed` reverses the order of all lists.
-    pub(super) fn workload(&self, reversed: bool) -> Workload<'_> {
+    pub(crate) fn workload(&self, reversed: bool) -> Workload<'_> {
         let open = self
             .holds
             .iter()
@@ -241,7 +298,7 @@ impl ClusterState {
                 .chain(open.map(|hold| &*hold.spec.victim_node))
                 .collect(),
             node_removals: cordons.chain(signals).collect(),
-            autoscaler: None,
+            autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             budget: BudgetEffect::None,
             last_failure_at: None,
@@ -257,16 +314,16 @@ impl ClusterState {
 
 /// The number of steps that a cache lags behind for Deployments, ReplicaSets, pods, nodes and holds. Each kind has a
 /// separate watch, so each lags independently.
-pub(super) type Lag = [u8; 5];
+pub(crate) type Lag = [u8; 5];
 
 /// An actor's cache: the step that each kind has reached. A watch never moves backward.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cache {
+pub(crate) struct Cache {
     steps: [usize; 5],
 }
 
 impl Cache {
-    pub(super) fn read(&mut self, history: &[ClusterState], lag: Lag) -> ClusterState {
+    pub(crate) fn read(&mut self, history: &[ClusterState], lag: Lag) -> ClusterState {
         let last = history.len() - 1;
         for (step, lag) in self.steps.iter_mut().zip(lag) {
             *step = (*step).max(last.saturating_sub(usize::from(lag)));
@@ -274,6 +331,7 @@ impl Cache {
         let [deployment, sets, pods, cordoned, holds] = self.steps.map(|step| &history[step]);
         ClusterState {
             deployment: Rc::clone(&deployment.deployment),
+            autoscaler: deployment.autoscaler.clone(),
             sets: Rc::clone(&sets.sets),
             pods: Rc::clone(&pods.pods),
             cordoned: Rc::clone(&cordoned.cordoned),
