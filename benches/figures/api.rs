@@ -4,30 +4,23 @@
 //! server takes minutes to populate, and its own work would affect the measurements.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Context as _;
-use axum::Router;
-use axum::body::Body;
-use axum::extract::Request;
-use axum::response::{IntoResponse as _, Response};
-use axum::serve::ListenerExt as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use belay_cluster::clock::Clock;
+use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
+use belay_testing::TempDir;
 use bytes::Bytes;
-use http::{HeaderValue, header};
 use serde_json::{Value, json};
 use webhook_certs::{CaSecret, plan};
 
 use crate::cluster::{Size, node_json, pod_json, set_json};
 use crate::memory::environment;
-use crate::process::{Process, TempDir, free_address};
+use crate::process::{Process, free_address};
 use crate::reviews::{Workload, recorded_creation};
 
 /// The page size that kube requests.
@@ -43,17 +36,12 @@ pub(crate) fn binary() -> std::ffi::OsString {
 
 pub(crate) struct FakeApiServer {
     pub(crate) folder: TempDir,
-    store: Arc<Store>,
+    server: ApiServer,
     _runtime: tokio::runtime::Runtime,
 }
 
-/// The fake API server's state.
-#[derive(Default)]
-struct Store {
-    request_count: AtomicUsize,
-    /// Pages of a list, or a single object, by path.
-    pages: BTreeMap<String, Vec<Bytes>>,
-}
+/// Pages of a list, or a single object, by path.
+type Pages = BTreeMap<String, Vec<Bytes>>;
 
 /// A webhook that has become ready.
 pub(crate) struct Webhook {
@@ -72,14 +60,13 @@ impl FakeApiServer {
         Self::with_pages(|ca| pages(size, ca))
     }
 
-    pub(crate) fn request_count(&self) -> usize {
-        self.store.request_count.load(Ordering::Relaxed)
+    /// Returns the number of requests since the last call.
+    pub(crate) fn take_request_count(&self) -> usize {
+        self.server.take_requests().len()
     }
 
     /// Serves the pages of each path.
-    pub(crate) fn with_pages(
-        pages: impl FnOnce(&CaSecret) -> BTreeMap<String, Vec<Bytes>>,
-    ) -> anyhow::Result<Self> {
+    pub(crate) fn with_pages(pages: impl FnOnce(&CaSecret) -> Pages) -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -88,31 +75,23 @@ impl FakeApiServer {
         let ca: CaSecret = plan(None, &[], now)
             .apply(None, "benchmark", now)?
             .context("no CA was generated")?;
-        let store = Arc::new(Store {
-            pages: pages(&ca),
-            ..Store::default()
-        });
-        let router = Router::new().fallback({
-            let store = Arc::clone(&store);
-            move |request: Request| std::future::ready(respond(&store, &request))
-        });
-        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))?;
-        let address = listener.local_addr()?;
-        // Go servers also set TCP_NODELAY. If the socket is closed, the next read reports it.
-        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        runtime.spawn(async move { axum::serve(listener, router).await });
-        let folder = TempDir::new("api")?;
+        let pages = pages(&ca);
+        let server = runtime.block_on(ApiServer::without_discovery(move |request| {
+            respond(&pages, request)
+        }));
+        let address = server.address;
+        let folder = TempDir::new();
         let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
             "clusters": [{"name": "c", "cluster": {"server": format!("http://{address}")}}],
             "users": [{"name": "c", "user": {}}],
             "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}]});
-        folder.write("kubeconfig", kubeconfig.to_string())?;
+        folder.write("kubeconfig", &kubeconfig.to_string());
         let config = json!({"certs": {"secretName": "belay-ca", "dnsNames": ["localhost"]},
             "webhookConfigurations": {"validating": "belay", "mutating": "belay"}, "deletionCost": {"enabled": true}});
-        folder.write("config.yaml", config.to_string())?;
+        folder.write("config.yaml", &config.to_string());
         Ok(Self {
             folder,
-            store,
+            server,
             _runtime: runtime,
         })
     }
@@ -150,7 +129,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
     Ok(response)
 }
 
-fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
+fn pages(size: Size, ca: &CaSecret) -> Pages {
     let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
     let data: BTreeMap<_, _> = ca
         .to_data()
@@ -226,39 +205,27 @@ fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
     pod
 }
 
-fn respond(store: &Store, request: &Request) -> Response {
-    store.request_count.fetch_add(1, Ordering::Relaxed);
-    let (path, query) = (
-        request.uri().path(),
-        request.uri().query().unwrap_or_default(),
-    );
-    let query_param = |key: &str| {
-        query
-            .split('&')
-            .find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
-    };
-    if matches!(query_param("watch"), Some("true" | "1")) {
-        let no_events = futures::stream::pending::<Result<Bytes, Infallible>>();
-        return Body::from_stream(no_events).into_response();
+fn respond(pages: &Pages, request: &RecordedRequest) -> Reply {
+    if request.query.contains_key("watch") {
+        return Reply::IdleWatch;
     }
-    let page: usize = query_param("continue")
-        .and_then(|page| page.parse().ok())
+
+    let path = request
+        .method_and_path
+        .split(' ')
+        .next_back()
         .unwrap_or_default();
-    let body = match (path, store.pages.get(path)) {
+    let page = request
+        .query
+        .get("continue")
+        .and_then(|page| page.parse().ok());
+    match (path, pages.get(path)) {
+        (_, Some(pages)) => Reply::Text(pages[page.unwrap_or(0)].clone()),
         ("/apis", None) => {
-            Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#)
+            Reply::Json(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": []}))
         }
-        (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
-        (_, None) => Bytes::from_static(
-            br#"{"kind":"List","apiVersion":"v1","metadata":{"resourceVersion":"1"},"items":[]}"#,
+        (_, None) => Reply::Json(
+            json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": []}),
         ),
-    };
-    (
-        [(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/json"),
-        )],
-        body,
-    )
-        .into_response()
+    }
 }

@@ -5,13 +5,13 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use anyhow::ensure;
+use belay_testing::TempDir;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::cli::{self, Run};
 use crate::cluster::{Size, node_json, pod_json, set_json};
-use crate::process::TempDir;
 use crate::table::{Table, millis};
 
 /// Pod counts, each with its time limit in milliseconds and its memory limit in MiB. A node has 30 pods.
@@ -29,7 +29,7 @@ struct Summary {
 }
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let directory = TempDir::new("forecast")?;
+    let directory = TempDir::new();
     let dump = directory.path().join("dump.json");
     for (pods, time_limit, memory_limit) in TARGETS {
         let size = Size { pods };

@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use belay_testing::TempDir;
 use belay_webhook::{EVICTION_PATH, PODS_PATH};
 use serde_json::Value;
 
 use crate::cluster::Size;
 use crate::h2load::{self, RATE, Target};
 use crate::memory::{environment, resident};
-use crate::process::{Process, TempDir, free_address, path_from_env};
+use crate::process::{Process, free_address, path_from_env};
 use crate::reviews::{self, CREATION_BYTES};
 use crate::served;
 use crate::table::{Table, Turns};
@@ -53,10 +54,10 @@ struct Load {
 
 impl Load {
     fn start() -> anyhow::Result<Self> {
-        let folder = TempDir::new("load")?;
+        let folder = TempDir::new();
         let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
-        folder.write(served::CERTIFICATE, signed.cert.pem())?;
-        folder.write(served::KEY, signed.signing_key.serialize_pem())?;
+        folder.write(served::CERTIFICATE, &signed.cert.pem());
+        folder.write(served::KEY, &signed.signing_key.serialize_pem());
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args([served::CHILD, &SIZE.pods.to_string()])
@@ -64,8 +65,8 @@ impl Load {
             .current_dir(folder.path());
         let mut server = Process::start(command.stdout(Stdio::piped()))?;
         let port = server.port()?;
-        let creation = folder.write("creation", reviews::creation())?;
-        let eviction = folder.write("eviction", reviews::eviction())?;
+        let creation = folder.write("creation", &reviews::creation());
+        let eviction = folder.write("eviction", &reviews::eviction());
         Ok(Self {
             server,
             mutate: Target {

@@ -44,6 +44,8 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let mut metrics = String::new();
     let mut idle = Vec::new();
     let mut requests = 0;
+    // The requests of the next forecast that were received before it is awaited.
+    let mut started = 0;
     for _ in 0..RUNS {
         let previous = timestamp(&metrics);
         let next = || {
@@ -52,12 +54,12 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
                 .filter(|text| timestamp(text) != previous)
         };
         metrics = process.wait_until("a forecast completes", next)?;
-        requests = api.request_count();
+        requests += started + api.take_request_count();
         let id = process.id();
         let mut lowest = f64::MAX;
-        process.wait_until("the next forecast starts", || {
+        started = process.wait_until("the next forecast starts", || {
             lowest = lowest.min(resident(id, "VmRSS:"));
-            (api.request_count() > requests).then_some(())
+            Some(api.take_request_count()).filter(|count| *count > 0)
         })?;
         idle.push(lowest);
     }

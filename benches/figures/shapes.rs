@@ -3,9 +3,9 @@
 mod dump;
 
 use anyhow::ensure;
+use belay_testing::TempDir;
 
 use crate::cli;
-use crate::process::TempDir;
 use crate::table::{Table, Turns};
 use dump::Shape;
 
@@ -22,7 +22,7 @@ const SHAPES: [(Shape, &str, f64); 3] = [
 const RUNS: usize = 5;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    let directory = TempDir::new("shapes")?;
+    let directory = TempDir::new();
 
     dump::write(&directory, Shape::Spread, 2000)?;
     let label = "belay forecast of 2000 nodes with zone spread and anti-affinity: CPU time, compared with jq";

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::{BufWriter, Write as _};
 
 use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, TEMPLATE_HASH_LABEL, ZONE};
+use belay_testing::TempDir;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
-
-use crate::process::TempDir;
 
 const PODS_PER_NODE: usize = 20;
 const CREATED: &str = "2026-01-05T09:00:00Z";
@@ -26,7 +25,7 @@ pub(super) enum Shape {
 /// Writes `dump.json` and `prices.csv`.
 pub(super) fn write(directory: &TempDir, shape: Shape, nodes: usize) -> anyhow::Result<()> {
     let mut chance = SeededRng::from_seed(1);
-    directory.write("prices.csv", prices(shape, &mut chance))?;
+    directory.write("prices.csv", &prices(shape, &mut chance));
     let replicas = match shape {
         Shape::Plain | Shape::Types => 33,
         Shape::Spread => 6,

@@ -14,6 +14,7 @@ use serde_json::json;
 
 /// A consolidation command that Belay is executing. To cancel the command before the Deleting step, annotate one of its
 /// nodes with karpenter.sh/do-not-disrupt=true.
+#[serde_with::skip_serializing_none]
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Execution {
@@ -36,7 +37,6 @@ pub struct Execution {
     #[serde(default)]
     pub node_pools: Vec<String>,
     /// The only replacement of a command that was stored without `replacements`. Belay reads it, but does not set it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
     /// The nodes that Belay launches to replace the removed nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -45,13 +45,10 @@ pub struct Execution {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<PodMove>,
     /// Time when Belay started to evict the pods. Unset before that, and if Karpenter evicts the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evicting_since: Option<Time>,
     /// Savings per hour with the nodes that were launched. Unset before the final validation, and if a price is unknown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub savings_per_hour: Option<String>,
     /// Why Belay is undoing the command. Unset unless the command is being withdrawn.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawal: Option<Withdrawal>,
 }
 

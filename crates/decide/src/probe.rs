@@ -72,7 +72,7 @@ pub struct Entries {
 
 // Listed in docs/reference/reasons.md as: Probe failures
 /// Why evictions do not reach the webhook.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum NotReachedReason {
     /// Belay's ValidatingWebhookConfiguration does not exist.
     NoConfiguration,
@@ -106,17 +106,7 @@ pub enum NotReachedReason {
 impl NotReachedReason {
     /// Returns the machine-readable reason.
     pub fn reason(&self) -> &'static str {
-        match self {
-            Self::NoConfiguration => "NoConfiguration",
-            Self::NoEvictionEntry => "NoEvictionEntry",
-            Self::NoCanaryEntry => "NoCanaryEntry",
-            Self::LeadsElsewhere { .. } => "LeadsElsewhere",
-            Self::NoAuthority => "NoAuthority",
-            Self::OtherAuthority => "OtherAuthority",
-            Self::Silent => "Silent",
-            Self::ReplicaNotReached { .. } => "ReplicaNotReached",
-            Self::Unserved { .. } => "Unserved",
-        }
+        self.into()
     }
 }
 
@@ -216,7 +206,7 @@ pub struct Reply {
 
 // Listed in docs/reference/reasons.md as: Probe results
 /// The result of a probe.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Verdict {
     /// A webhook replica responded. `belay_probe_reached` is 1.
     Reached {
@@ -236,12 +226,7 @@ pub enum Verdict {
 impl Verdict {
     /// Returns the machine-readable result, which is also used in metrics.
     pub fn result(&self) -> &'static str {
-        match self {
-            Self::Reached { .. } => "Reached",
-            Self::NotReached(_) => "NotReached",
-            Self::Refused { .. } => "Refused",
-            Self::Unreachable { .. } => "Unreachable",
-        }
+        self.into()
     }
 
     /// Returns whether evictions reach the webhook, or `None` if that is unknown.

@@ -257,7 +257,7 @@ pub struct DeploymentView {
 }
 
 /// The kind of object that determines a workload's replica count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 pub enum ScalerKind {
     /// The Deployment itself, through `spec.replicas`.
     Deployment,
@@ -271,12 +271,7 @@ pub enum ScalerKind {
 
 impl ScalerKind {
     pub fn kind(self) -> &'static str {
-        match self {
-            Self::Deployment => "Deployment",
-            Self::HorizontalPodAutoscaler => "HorizontalPodAutoscaler",
-            Self::ScaledObject => "ScaledObject",
-            Self::Rollout => "Rollout",
-        }
+        self.into()
     }
 
     pub fn api_version(self) -> &'static str {

@@ -30,16 +30,14 @@ pub(crate) enum EventKind {
     Summary,
 }
 
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub(crate) struct Event {
     #[serde(rename = "event")]
     pub(crate) kind: EventKind,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<String>,
     /// `NAMESPACE/NAME`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pod: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message: Option<String>,
 }
 

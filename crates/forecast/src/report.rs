@@ -29,6 +29,7 @@ pub use self::workload_id::WorkloadId;
 const USUAL_WAIT_SECONDS: u64 = 5 * 60;
 
 /// What happens if the nodes are drained or lost.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Forecast {
@@ -39,19 +40,15 @@ pub struct Forecast {
     #[serde(flatten)]
     pub input: InputSummary,
     /// What was done with the manifests. Omitted without `-f`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub manifests: Option<ManifestAccount>,
     /// Duration of all drains if every pod uses its whole grace period. Omitted if a drain is blocked, and for an outage.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<u64>,
     /// Duration of all drains if every pod exits 3 seconds after its `preStop` sleep. Omitted if there is no such estimate.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_seconds: Option<u64>,
     /// The pod that a drain waits for longest. Omitted if no drain waits for more than 5 minutes.
     #[serde(skip_serializing_if = "is_usual_wait")]
     pub longest_wait: Option<LongestWait>,
     /// The eviction client that was assumed. Omitted for an outage.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub evictor: Option<ClientSettings>,
     /// Whether Belay's policies and busy rules were applied.
     pub belay: BelayState,
@@ -60,10 +57,8 @@ pub struct Forecast {
     /// One finding per workload and reason, sorted by severity and then by harm. The loss of stored data precedes `Downtime`.
     pub findings: Vec<Finding>,
     /// Number of workloads whose `Blocked` and `Downtime` findings a handover would remove. Omitted for an outage.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub preventable: Option<usize>,
     /// The findings that exist only without the manifests of `-f`. Omitted without `-f`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub removed: Option<Vec<Finding>>,
     /// For each workload of which a drain can evict several pods together, the ready pods that its budget guarantees. `--baseline` reads it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -324,6 +319,7 @@ pub enum NodeResult {
 }
 
 /// What happens to one pod.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodForecast {
@@ -335,16 +331,12 @@ pub struct PodForecast {
     /// What happens to the pod.
     pub outcome: PodOutcome,
     /// The node of the replacement pod.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The reason of the most severe finding that involves the pod.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<FindingReason>,
     /// When the pod starts to terminate, in seconds from the start of its node's drain. Omitted if it is blocked.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub evicted_seconds: Option<u64>,
     /// When the replacement is ready, in seconds from the start of the node's drain. Omitted if that never happens.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_seconds: Option<u64>,
 }
 
@@ -366,6 +358,7 @@ pub enum PodOutcome {
 }
 
 /// A problem of one workload.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Finding {
@@ -384,13 +377,10 @@ pub struct Finding {
     /// False if the finding depends on the order of the nodes, on which node kube-scheduler picks, on timing, or on something that is not modeled.
     pub certain: bool,
     /// How many pods of the workload remain ready. Omitted if the finding is not about a workload.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<ReadyPods>,
     /// Duration of the longest outage if every pod exits 3 seconds after its `preStop` sleep. Omitted if there is no outage that ends, or no such estimate.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_seconds: Option<u64>,
     /// The Helm release, Argo CD Application, Flux object, operator or provider that owns the object. Omitted if there is none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub managed_by: Option<String>,
     /// The workloads that probably fail too: those whose environment values, arguments or ConfigMaps refer to a Service of this one, and then their dependents. A `Blocked` finding has them if its fix lets a drain stop the only pod. At most 100. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -415,7 +405,6 @@ pub struct Finding {
     /// Whether a baseline or the annotation `belay.dev/accept-findings` accepts the finding, or it also exists without the manifests of `-f`.
     pub accepted: bool,
     /// The manifest that adds the finding or makes it worse. Omitted without `-f`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Location>,
     /// The workload's budgets, Services and webhooks, in the form of [`Self::workload`].
     #[serde(skip)]

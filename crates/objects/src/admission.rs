@@ -20,61 +20,34 @@ pub struct LimitRangeSpec {
 }
 
 /// One of a LimitRange's `limits`.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LimitRangeItem {
     /// Only items of type `Container` have defaults.
-    #[serde(default, rename = "type", deserialize_with = "or_default")]
+    #[serde(rename = "type")]
     pub type_: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub default_request: Resources,
     /// The default limits. Also the fallback for `defaultRequest`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub default: Resources,
     /// The fallback for `default`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub max: Resources,
     /// The last fallback for `defaultRequest`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub min: Resources,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub max_limit_request_ratio: Resources,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeClass {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub overhead: RuntimeOverhead,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub scheduling: RuntimeScheduling,
 }
 
@@ -87,41 +60,25 @@ pub struct RuntimeOverhead {
 }
 
 /// `scheduling` of a RuntimeClass.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RuntimeScheduling {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub node_selector: BTreeMap<String, String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub tolerations: Vec<Toleration>,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PriorityClass {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub value: i32,
     /// Whether the class applies to pods without a `priorityClassName`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub global_default: bool,
     /// Empty means `PreemptLowerPriority`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "allows_preemption"
-    )]
+    #[serde(skip_serializing_if = "allows_preemption")]
     pub preemption_policy: String,
 }

@@ -8,51 +8,31 @@ use crate::workload::Named;
 use crate::{is_default, or_default};
 
 /// An EvictionHold. A snapshot of version 0.3.0 or earlier has only its name.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvictionHold {
+    #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "identity")]
     pub metadata: Meta,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     spec: Spec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     status: Status,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Spec {
-    #[serde(default, skip_serializing_if = "is_default")]
     victim: Option<Named>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     reason: String,
-    #[serde(default, skip_serializing_if = "is_default")]
     requested_at: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "is_default")]
     deadline: Option<Timestamp>,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Status {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     phase: String,
     /// Replaces the deadline of the `spec`.
-    #[serde(default, skip_serializing_if = "is_default")]
     deadline: Option<Timestamp>,
 }
 

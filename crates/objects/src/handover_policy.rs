@@ -16,31 +16,18 @@ pub struct HandoverPolicy {
     pub spec: HandoverPolicySpec,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverPolicySpec {
-    #[serde(default, skip_serializing_if = "is_default")]
     pub target_ref: Option<TargetRef>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub selector: Option<LabelSelector>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub handover: Option<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub trigger: Option<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub surge_replicas: Option<i32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub readiness_deadline_seconds: Option<i32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub max_detached_pods: Option<i32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub on_blocked: Option<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub on_failure: Option<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub ignore_evictors: Vec<String>,
 }

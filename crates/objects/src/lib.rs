@@ -131,7 +131,7 @@ pub use workload::{
     WorkloadTemplateMeta,
 };
 
-/// Deserializes `null` as the default value.
+/// Deserializes `null` as the default value, as Go does. Most structs apply it to each field without `skip_apply`.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {

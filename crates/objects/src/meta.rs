@@ -21,63 +21,42 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::{is_default, or_default};
 
 /// `metadata` of an object.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Meta {
+    #[serde_with(skip_apply)]
     #[serde(default)]
     pub name: String,
     /// Empty for cluster-scoped objects.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
     /// Decides which of two copies of an object is newer. It is not serialized, because it is not needed when a
     /// snapshot is read back.
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     pub resource_version: String,
     /// 0 unless the spec was modified. A workload has its generation in a separate field.
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "modified_generation",
         skip_serializing_if = "is_default"
     )]
     pub generation: i64,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
     /// Only the keys in [`Annotations::RETAINED_KEYS`]. Workloads and autoscalers retain other keys.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub annotations: Annotations,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub creation_timestamp: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub deletion_timestamp: Option<Timestamp>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub owner_references: Vec<Owner>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub finalizers: Vec<String>,
 }
 

@@ -46,16 +46,13 @@ pub const OPTIONAL_FIELDS: [&str; 9] = [
 /// The pod conditions that are read. Their transition times do not affect a plan.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pod {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub spec: PodSpec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub status: PodStatus,
 }
 
@@ -113,165 +110,82 @@ impl Pod {
 }
 
 /// `spec` of a Pod or a pod template.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", remote = "Self")]
 pub struct PodSpec {
     /// Empty until the pod is bound.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub node_name: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub node_selector: BTreeMap<String, String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub affinity: Affinity,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub tolerations: Vec<Toleration>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub topology_spread_constraints: Vec<SpreadConstraint>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<Container>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub init_containers: Vec<Container>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub overhead: Resources,
     /// Pod-level resources.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub resources: ContainerResources,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub priority: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub priority_class_name: String,
     /// Empty means `PreemptLowerPriority`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "allows_preemption"
-    )]
+    #[serde(skip_serializing_if = "allows_preemption")]
     pub preemption_policy: String,
     /// Empty means `default-scheduler`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default_scheduler"
-    )]
+    #[serde(skip_serializing_if = "is_default_scheduler")]
     pub scheduler_name: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub runtime_class_name: String,
     /// If true, container ports are host ports.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub host_network: bool,
     /// If false, the pod has its own user namespace.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub host_users: Option<bool>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub volumes: Vec<Volume>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub scheduling_gates: Vec<Gate>,
     /// Only the gate of an AWS load balancer.
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "crate::readiness_gate::target_health_gate",
         skip_serializing_if = "is_default"
     )]
     pub readiness_gates: Vec<crate::ReadinessGate>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub resource_claims: Vec<Claim>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,
     /// Puts the pod in the `Terminating` scope of ResourceQuotas.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub active_deadline_seconds: Option<i64>,
     /// Empty means `Always`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "restarts_always"
-    )]
+    #[serde(skip_serializing_if = "restarts_always")]
     pub restart_policy: String,
-    #[serde(
-        default,
-        rename = "hostPID",
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(rename = "hostPID", skip_serializing_if = "is_default")]
     pub host_pid: bool,
-    #[serde(
-        default,
-        rename = "hostIPC",
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(rename = "hostIPC", skip_serializing_if = "is_default")]
     pub host_ipc: bool,
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "security::unless_empty",
         skip_serializing_if = "is_default"
     )]
     pub security_context: Option<Box<SecurityContext>>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub os: Option<Box<PodOs>>,
 }
 
@@ -441,54 +355,29 @@ pub struct RestartRule {
 }
 
 /// `resources` of a container or a pod.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ContainerResources {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub requests: Resources,
     /// A resource with a limit and no request is requested at its limit.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub limits: Resources,
 }
 
 /// A port of a container.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Port {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub container_port: i32,
     /// 0 if the port uses no host port.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub host_port: i32,
     /// Empty means all addresses.
-    #[serde(
-        default,
-        rename = "hostIP",
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(rename = "hostIP", skip_serializing_if = "String::is_empty")]
     pub host_ip: String,
     /// Empty means `TCP`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub protocol: String,
 }
 
@@ -504,34 +393,19 @@ impl Port {
     }
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Toleration {
     /// Empty matches all keys.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub key: String,
     /// Empty means `Equal`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub operator: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub value: String,
     /// Empty matches all effects.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub effect: String,
 }
 
@@ -549,23 +423,17 @@ pub struct Gate {
 }
 
 /// An entry in a pod's `resourceClaims`.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
+    #[serde_with(skip_apply)]
     pub name: String,
     /// An existing ResourceClaim, which other pods can share.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub resource_claim_name: String,
     /// The template from which a ResourceClaim is created for this pod only.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub resource_claim_template_name: String,
 }
 
@@ -585,70 +453,55 @@ pub struct ClaimStatus {
 }
 
 /// The ResourceClaim that kube-scheduler created for a pod's extended resources.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExtendedClaimStatus {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub resource_claim_name: String,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodStatus {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub phase: String,
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "conditions",
         skip_serializing_if = "is_default"
     )]
     pub conditions: Vec<PodCondition>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub start_time: Option<Timestamp>,
     /// The node that the pod is about to be bound to, or on which other pods are being preempted for it.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub nominated_node_name: String,
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "container_statuses",
         skip_serializing_if = "is_default"
     )]
     pub container_statuses: Vec<ContainerStatus>,
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "container_statuses",
         skip_serializing_if = "is_default"
     )]
     pub init_container_statuses: Vec<ContainerStatus>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub resource_claim_statuses: Vec<ClaimStatus>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub extended_resource_claim_status: ExtendedClaimStatus,
     /// The pod-level requests that the kubelet has accepted.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub allocated_resources: Option<Resources>,
     /// The pod-level resources that are in effect.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub resources: Option<ContainerResources>,
 }
 
@@ -727,25 +580,15 @@ fn container_statuses<'de, D: Deserializer<'de>>(
 }
 
 /// The status of a container. Its resources differ from its requests during an in-place resize.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContainerStatus {
+    #[serde_with(skip_apply)]
     pub name: String,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub allocated_resources: Option<Resources>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Option<ContainerResources>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub restart_count: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub state: ContainerState,
 }
 

@@ -28,18 +28,14 @@ pub struct TargetGroupBinding {
     spec: Spec,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Spec {
     /// If a manifest omits it, the controller's webhook copies it from the target group.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     target_type: String,
     /// It has no namespace.
-    #[serde(default, deserialize_with = "or_default")]
     service_ref: ServiceRef,
 }
 

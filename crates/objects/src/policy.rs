@@ -60,21 +60,18 @@ impl PodDisruptionBudget {
     }
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodDisruptionBudgetSpec {
     /// `None` selects no pod.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub selector: Option<LabelSelector>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub max_unavailable: Option<IntOrText>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub min_available: Option<IntOrText>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub unhealthy_pod_eviction_policy: String,
 }
 
@@ -149,16 +146,12 @@ fn is_valid_limit(limit: &IntOrText) -> bool {
     )
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodDisruptionBudgetStatus {
-    #[serde(default, deserialize_with = "or_default")]
     pub disruptions_allowed: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<Condition>,
 }
 
@@ -231,15 +224,11 @@ pub struct DaemonSetSpec {
 }
 
 /// The pod template of a DaemonSet.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonSetTemplate {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub spec: PodSpec,
 }
 
@@ -258,16 +247,11 @@ pub struct Event {
 }
 
 /// `involvedObject` of an Event.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InvolvedObject {
-    #[serde(default, deserialize_with = "or_default")]
     pub kind: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    #[serde(default, deserialize_with = "or_default")]
     pub name: String,
 }

@@ -4,40 +4,23 @@ use serde::{Deserialize, Serialize};
 
 use super::{Meta, Resources, is_default, or_default};
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceQuota {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub spec: ResourceQuotaSpec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub status: ResourceQuotaStatus,
 }
 
 /// `spec` of a ResourceQuota. It applies to the objects that match all of `scopes` and `scopeSelector`.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceQuotaSpec {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub hard: Resources,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub scopes: Vec<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub scope_selector: ScopeSelector,
 }
 

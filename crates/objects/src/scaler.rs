@@ -32,22 +32,14 @@ fn without_labels<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Meta, D:
     Ok(meta)
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalerSpec {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub scale_target_ref: TargetRef,
-    #[serde(default, skip_serializing_if = "is_default")]
     min_replicas: Option<u32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     max_replicas: Option<u32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     min_replica_count: Option<u32>,
-    #[serde(default, skip_serializing_if = "is_default")]
     max_replica_count: Option<u32>,
 }
 
@@ -71,26 +63,12 @@ impl ScalerSpec {
 }
 
 /// A reference to a workload in the same namespace.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetRef {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub api_version: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     kind: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub name: String,
 }
 

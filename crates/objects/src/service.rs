@@ -24,37 +24,19 @@ pub struct Service {
     pub spec: ServiceSpec,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceSpec {
     /// Empty selects no pod.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub selector: BTreeMap<String, String>,
-    #[serde(
-        default,
-        rename = "type",
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(rename = "type")]
     pub type_: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub external_traffic_policy: String,
     /// Empty unless it is the class of EKS Auto Mode.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub load_balancer_class: String,
     /// The load balancer sends traffic directly to pods. It is derived from annotations, which are not stored.
+    #[serde_with(skip_apply)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub targets_pods: bool,
 }

@@ -5,166 +5,81 @@ use serde::{Deserialize, Serialize};
 use super::{Expression, LabelSelector, Meta, NodeSelector, Resources, is_default, or_default};
 use crate::quantity::Quantity;
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaim {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeClaimSpec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub status: PersistentVolumeClaimStatus,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeClaimSpec {
     /// The volume that the claim is bound to, or that it requests by name.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub volume_name: String,
     /// `None` requests the default class. An empty name requests a volume without a class.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub storage_class_name: Option<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub access_modes: Vec<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub resources: super::ContainerResources,
     /// Empty means `Filesystem`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub volume_mode: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub volume_attributes_class_name: String,
     /// The labels that the volume must have.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub selector: Option<LabelSelector>,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaimStatus {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub phase: String,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolume {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeSpec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub status: PersistentVolumeStatus,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeStatus {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub phase: String,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeSpec {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub capacity: Resources,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub access_modes: Vec<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub storage_class_name: String,
     /// Empty means `Filesystem`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub volume_mode: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub volume_attributes_class_name: String,
     /// Empty in an old snapshot.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub persistent_volume_reclaim_policy: String,
     /// The nodes that can access the volume.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub node_affinity: VolumeNodeAffinity,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub csi: Option<CsiVolume>,
     /// An in-tree EBS volume, which the EBS CSI driver serves.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub aws_elastic_block_store: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub azure_disk: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub cinder: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub fc: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub gce_persistent_disk: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub iscsi: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub vsphere_volume: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub local: Option<OpaqueVolumeSource>,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub host_path: Option<OpaqueVolumeSource>,
     /// The PersistentVolumeClaim that the volume is bound to, or is reserved for.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub claim_ref: Option<ClaimRef>,
 }
 
@@ -216,40 +131,28 @@ pub struct CsiVolume {
 pub struct OpaqueVolumeSource {}
 
 /// A reference to the PersistentVolumeClaim that a volume is bound to.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimRef {
-    #[serde(default, deserialize_with = "or_default")]
     pub namespace: String,
-    #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// Empty if the volume is reserved for any claim with this name.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub uid: String,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClass {
+    #[serde_with(skip_apply)]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default")]
     pub provisioner: String,
     /// Empty means `Immediate`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub volume_binding_mode: String,
     /// At least one term must match. Empty allows all nodes.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub allowed_topologies: Vec<TopologyTerm>,
 }
 
@@ -329,25 +232,15 @@ pub struct CsiDriver {
     pub spec: CsiDriverSpec,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CsiDriverSpec {
     /// Whether the driver's volumes are attached to nodes. `None` means true.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub attach_required: Option<bool>,
     /// If true, the driver's volumes can only be used on nodes that run the driver.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub prevent_pod_scheduling_if_missing: bool,
     /// If true, kube-scheduler checks the driver's CSIStorageCapacity objects when it places a pod with a new volume.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub storage_capacity: bool,
 }
 

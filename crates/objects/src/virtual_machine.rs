@@ -6,21 +6,13 @@ use crate::meta::{Meta, identity};
 use crate::{is_default, or_default};
 
 /// A `VirtualMachineInstance`.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualMachineInstance {
+    #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "identity")]
     pub metadata: Meta,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     spec: Spec,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     status: Status,
 }
 

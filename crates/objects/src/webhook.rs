@@ -25,46 +25,26 @@ pub struct WebhookConfiguration {
     pub webhooks: Vec<Webhook>,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Webhook {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub name: String,
     /// Empty means `Fail`.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     failure_policy: String,
     /// `None` selects all namespaces.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub namespace_selector: Option<LabelSelector>,
     /// `None` selects all objects.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub object_selector: Option<LabelSelector>,
     /// One rule, which lists the resources of pods that the webhook matches for `CREATE`.
+    #[serde_with(skip_apply)]
     #[serde(
         default,
         deserialize_with = "pod_rules",
         skip_serializing_if = "is_default"
     )]
     rules: Vec<Rule>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub match_conditions: Vec<Present>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub client_config: ClientConfig,
 }
 
@@ -104,19 +84,10 @@ pub struct ClientConfig {
 }
 
 /// The namespace and the name of a Service.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceRef {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub namespace: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     pub name: String,
 }
 

@@ -166,21 +166,17 @@ impl<T> WorkloadSpec<T> {
     }
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
     /// Empty means `RollingUpdate`.
-    #[serde(
-        default,
-        rename = "type",
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(rename = "type", skip_serializing_if = "String::is_empty")]
     pub type_: String,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub rolling_update: Option<RollingUpdate>,
     /// Set only for a canary Rollout.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub canary: Option<RollingUpdate>,
 }
 
@@ -195,60 +191,32 @@ pub struct RollingUpdate {
     pub partition: Option<u64>,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkloadStatus {
     /// A string in a Rollout.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub observed_generation: Option<IntOrText>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub replicas: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub updated_replicas: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub available_replicas: i32,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<WorkloadCondition>,
     /// The template hash of a Rollout's last completed revision.
-    #[serde(
-        default,
-        rename = "stableRS",
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(rename = "stableRS", skip_serializing_if = "String::is_empty")]
     pub stable_hash: String,
     /// The hash of a Rollout's current template.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub current_pod_hash: String,
     /// Empty unless a StatefulSet has an unfinished update.
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub update_revision: String,
     /// Only shows whether there is an update, so it is not stored.
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     pub current_revision: String,
 }
 
@@ -262,20 +230,16 @@ impl WorkloadStatus {
 }
 
 /// One of a workload's `status.conditions`.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkloadCondition {
-    #[serde(default, rename = "type", deserialize_with = "or_default")]
+    #[serde(rename = "type")]
     pub type_: String,
-    #[serde(default, deserialize_with = "or_default")]
     pub status: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// Not stored, because it can have any text.
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     pub message: String,
 }

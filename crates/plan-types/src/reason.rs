@@ -183,6 +183,7 @@ pub struct ReasonDetail {
 }
 
 /// A reason why a pod cannot be scheduled on some existing nodes, on a pool's new nodes, or on any node.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Because {
@@ -190,13 +191,10 @@ pub struct Because {
     #[schemars(with = "String")]
     pub reason: Reason,
     /// Number of existing nodes for which this is the first check that fails.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<usize>,
     /// Name of the node that the message uses as an example.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub example: Option<String>,
     /// Name of the NodePool or node group, if the reason applies to a new node.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
     /// Human-readable explanation of the reason.
     pub message: String,

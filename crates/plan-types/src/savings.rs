@@ -125,31 +125,26 @@ pub struct BlockerReport {
 }
 
 /// Result of the plan for one node.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeVerdict {
     /// Name of the node.
     pub name: String,
     /// NodePool or node group of the node. Omitted if it has none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
     /// Hourly price, as a decimal number. Omitted for an ignored node.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub price_per_hour: Option<HourlyPrice>,
     /// Origin of the price.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub price_source: Option<PriceSource>,
     /// Whether a step removes the node.
     pub verdict: PlanVerdict,
     /// Machine-readable reason why the node is kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub reason: Option<Reason>,
     /// Why the node is kept or ignored, or what its removal must wait for.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// What the cluster's own autoscaler will do with the node. Omitted if no autoscaler manages it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscaler: Option<AutoscalerVerdict>,
     /// The pods that could move request less than half of the node's CPU and memory.
     #[serde(skip)]

@@ -159,22 +159,8 @@ fn document(text: &str, format: Format) -> Result<Value, Malformed> {
         Ok(mut values) if values.len() == 1 => Ok(values.remove(0)),
         Ok(values) => Ok(Value::Array(values)),
         // YAML's flow style also has comments and trailing commas.
-        Err(error) => yaml().map_err(|_| json_error(&error)),
+        Err(error) => yaml().map_err(|_| Malformed::from(&error)),
     }
-}
-
-/// Rewords an error of the JSON parser, and separates its line from its message.
-fn json_error(error: &serde_json::Error) -> Malformed {
-    let text = error.to_string();
-    let original = text
-        .rsplit_once(" at line ")
-        .map_or(text.as_str(), |(message, _)| message);
-    let message = match original {
-        "expected value" => "a value is missing, or a string has no quotes",
-        _ if error.is_eof() => "the file ends before the last bracket or quote is closed",
-        _ => original,
-    };
-    Malformed::new(error.line().max(1) as u64, message)
 }
 
 fn is_scalar(value: &Value) -> bool {

@@ -318,6 +318,20 @@ impl Malformed {
     }
 }
 
+impl From<&serde_json::Error> for Malformed {
+    fn from(error: &serde_json::Error) -> Self {
+        let line = error.line().max(1) as u64;
+        Self::new(line, without_location(&error.to_string()))
+    }
+}
+
+/// Removes ` at line 3, column 5` from the end of a parser's message.
+pub(crate) fn without_location(message: &str) -> &str {
+    message
+        .rsplit_once(" at line ")
+        .map_or(message, |(before, _)| before)
+}
+
 /// Replaces the Rust type at the end of a serde error, such as `expected u32`.
 pub(crate) fn without_rust_terms(message: &str) -> String {
     let Some((found, expected)) = message.rsplit_once(", expected ") else {

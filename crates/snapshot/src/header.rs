@@ -10,16 +10,15 @@ use super::limits::FORMAT;
 use super::warnings::InputWarning;
 
 /// Metadata about a snapshot or a live read of a cluster.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
     /// See [`FORMAT`].
     pub format: u32,
     /// When the cluster state was captured. Unset if the snapshot was built from files that do not record it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Timestamp>,
     /// The API server's version, such as `v1.36.1`, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_version: Option<String>,
     /// The kinds that were read, including those with no objects.
     #[serde(default)]
@@ -28,7 +27,6 @@ pub struct Header {
     #[serde(default)]
     pub unread: Vec<UnreadKind>,
     /// Karpenter's metrics, if they were read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub karpenter_metrics: Option<KarpenterMetrics>,
     /// Whether names were replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -37,7 +35,6 @@ pub struct Header {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<InputWarning>,
     /// What was read for `belay forecast`. Reading moves it to [`Related`](crate::Related).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<Box<ForecastHeader>>,
 }
 

@@ -34,22 +34,18 @@ pub fn parse(
         return yaml::to_value(text, repeated_field);
     }
 
-    // `kubectl get -o kyaml` writes flow-style YAML.
-    serde_json::from_str(text).or_else(|error| {
-        yaml::to_value(text, repeated_field).map_err(|yaml_error| {
-            if text
-                .trim_start_matches(['{', '[', ' ', '\r', '\n'])
-                .starts_with('"')
-            {
-                Malformed::new(
-                    error.line().max(1) as u64,
-                    yaml::without_location(&error.to_string()),
-                )
-            } else {
-                yaml_error
-            }
-        })
-    })
+    let json_error = match serde_json::from_str(text) {
+        Ok(value) => return Ok(value),
+        Err(error) => error,
+    };
+    // `kubectl get -o kyaml` writes flow-style YAML, whose keys have no quotes.
+    let has_quoted_key = text
+        .trim_start_matches(['{', '[', ' ', '\r', '\n'])
+        .starts_with('"');
+    match yaml::to_value(text, repeated_field) {
+        Err(_) if has_quoted_key => Err(Malformed::from(&json_error)),
+        result => result,
+    }
 }
 
 /// Parses and deserializes an object of a dump.

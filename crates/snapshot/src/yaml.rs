@@ -11,7 +11,7 @@ use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, 
 pub use self::compose::RepeatedField;
 pub(crate) use self::compose::to_value;
 pub(crate) use self::document::{Part, document};
-use super::error::{Flaw, Malformed, TAB};
+use super::error::{Flaw, Malformed, TAB, without_location};
 use super::limits::MAX_DEPTH;
 
 fn parser_options(alias_limit: usize) -> Options {
@@ -72,13 +72,6 @@ fn syntax_error(text: &str, line: u64, message: &str) -> Malformed {
     let first_line = message.lines().next().unwrap_or_default();
     whitespace_error(text, line)
         .unwrap_or_else(|| Malformed::new(line, without_location(first_line)))
-}
-
-/// Removes ` at line 3, column 5` from the end of a parser's message.
-pub(crate) fn without_location(message: &str) -> &str {
-    message
-        .rsplit_once(" at line ")
-        .map_or(message, |(before, _)| before)
 }
 
 /// Returns an error if wrong whitespace explains the failure. A value of the wrong type is reported at its key, so the

@@ -6,7 +6,7 @@ use thiserror::Error;
 /// A failed API call. The variant name is the metric label.
 ///
 /// `object` identifies the target of the call, and `message` is the error from the API server or the client.
-#[derive(Debug, Error)]
+#[derive(Debug, Error, strum::IntoStaticStr)]
 pub enum ApplyError {
     /// This replica is no longer the leader.
     #[error("skipped the write to {object}: this replica is no longer the leader")]
@@ -52,14 +52,7 @@ pub(super) fn result_label<T>(result: &Result<T, ApplyError>) -> &'static str {
 impl ApplyError {
     /// Returns the metric label.
     pub fn label(&self) -> &'static str {
-        match self {
-            Self::NotLeading { .. } => "NotLeading",
-            Self::Conflict { .. } => "Conflict",
-            Self::Gone { .. } => "Gone",
-            Self::Forbidden { .. } => "Forbidden",
-            Self::Refused { .. } => "Refused",
-            Self::Unreachable { .. } => "Unreachable",
-        }
+        self.into()
     }
 
     /// Returns whether the error is expected in normal operation and the next reconcile resolves it.

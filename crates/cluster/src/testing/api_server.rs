@@ -1,17 +1,21 @@
 //! A fake API server on the loopback interface, for use with a real client.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
+use axum::serve::ListenerExt as _;
 use belay_decide::view::GroupKind;
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
 use kube::{Client, Config};
 use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -36,6 +40,10 @@ pub struct RecordedRequest {
 pub enum Reply {
     /// HTTP 200 with this body.
     Json(Value),
+    /// HTTP 200 with this JSON text.
+    Text(Bytes),
+    /// HTTP 200 with a body that never has an event.
+    IdleWatch,
     /// A `Status` with this code and message.
     Status(u16, &'static str),
     /// A pod-not-found `Status`, with these warnings.
@@ -73,6 +81,7 @@ impl Kind {
 pub struct ApiServer {
     /// A client that is configured for this server.
     pub client: Client,
+    pub address: SocketAddr,
     requests: Arc<Mutex<Vec<RecordedRequest>>>,
     task: JoinHandle<()>,
 }
@@ -97,16 +106,36 @@ impl ApiServer {
         extra_kinds: &'static [Kind],
         respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
     ) -> Self {
+        Self::listen(Some(extra_kinds), respond).await
+    }
+
+    /// Starts a server that also passes the requests of discovery to `respond`.
+    pub async fn without_discovery(
+        respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        Self::listen(None, respond).await
+    }
+
+    async fn listen(
+        extra_kinds: Option<&'static [Kind]>,
+        respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
         let requests: Arc<Mutex<Vec<RecordedRequest>>> = Arc::default();
         let (log, responder) = (Arc::clone(&requests), Arc::new(respond));
         let router = Router::new().fallback(async move |request: Request| {
             let request = read(request).await;
-            if let Some(document) = discovery(&request.method_and_path, extra_kinds) {
+            if let Some(kinds) = extra_kinds
+                && let Some(document) = discovery(&request.method_and_path, kinds)
+            {
                 return encode(StatusCode::OK, &document);
             }
             log.lock().push(request.clone());
             match responder(&request) {
                 Reply::Json(value) => encode(StatusCode::OK, &value),
+                Reply::Text(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+                Reply::IdleWatch => {
+                    Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()).into_response()
+                }
                 Reply::Status(code, message) => {
                     let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "metadata": {},
                         "code": code, "reason": reason(code), "message": message});
@@ -125,6 +154,8 @@ impl ApiServer {
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+        // Go servers also set TCP_NODELAY. If the socket is closed, the next read reports it.
+        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
         let task = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         let mut config = Config::new(format!("http://{address}").parse().unwrap());
         // Without this, every client parses the system's CA certificates, which it does not need for plain HTTP.
@@ -133,6 +164,7 @@ impl ApiServer {
         config.default_retry = false;
         Self {
             client: Client::try_from(config).unwrap(),
+            address,
             requests,
             task,
         }
@@ -180,19 +212,10 @@ async fn read(request: Request) -> RecordedRequest {
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> String {
-    let mut bytes = Vec::new();
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let code = [rest.next().unwrap(), rest.next().unwrap()];
-                u8::from_str_radix(str::from_utf8(&code).unwrap(), 16).unwrap()
-            }
-            b'+' => b' ',
-            other => other,
-        });
-    }
-    String::from_utf8(bytes).unwrap()
+    percent_decode_str(&text.replace('+', " "))
+        .decode_utf8()
+        .unwrap()
+        .into_owned()
 }
 
 fn encode(status: StatusCode, value: &Value) -> Response {

@@ -29,7 +29,7 @@ const MAX_MESSAGE: usize = 200;
 
 // Listed in docs/reference/reasons.md as: Busy states
 /// The work state of a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, strum::IntoStaticStr)]
 pub enum State {
     /// The job has finished, or the pod has succeeded or failed. Belay allows the eviction.
     Done,
@@ -46,12 +46,7 @@ pub enum State {
 impl State {
     /// Returns the name used in the configuration.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "Done",
-            Self::Busy => "Busy",
-            Self::Starting => "Starting",
-            Self::Idle => "Idle",
-        }
+        self.into()
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Execution {
 
 // Listed in docs/reference/reasons.md as: Command steps
 /// The progress of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Step {
     /// Belay adds the taint `belay.dev/consolidating:NoSchedule` to the nodes. It then validates the command.
     ///
@@ -66,14 +66,7 @@ impl Step {
 
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Tainting => "Tainting",
-            Self::Validating => "Validating",
-            Self::Launching => "Launching",
-            Self::Evicting => "Evicting",
-            Self::Deleting => "Deleting",
-            Self::Withdrawing => "Withdrawing",
-        }
+        self.into()
     }
 }
 
@@ -135,7 +128,7 @@ pub struct Withdrawal {
 
 // Listed in docs/reference/reasons.md as: Withdrawn commands
 /// The machine-readable reason for withdrawing a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Reason {
     /// `consolidation.mode` is no longer `Execute`, or `belay cleanup` was run.
     ModeChanged,
@@ -190,19 +183,7 @@ impl Reason {
 
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::ModeChanged => "ModeChanged",
-            Self::NotHandedOver => "NotHandedOver",
-            Self::NoCandidate => "NoCandidate",
-            Self::NoBudget => "NoBudget",
-            Self::NoPlace => "NoPlace",
-            Self::ReplacementChanged => "ReplacementChanged",
-            Self::PoolLimits => "PoolLimits",
-            Self::ReplacementFailed => "ReplacementFailed",
-            Self::TaintRemoved => "TaintRemoved",
-            Self::WriteRefused => "WriteRefused",
-            Self::TimedOut => "TimedOut",
-        }
+        self.into()
     }
 
     /// Creates a [`Withdrawal`] with this reason and `message`.

@@ -7,7 +7,7 @@ use super::{encoding, pools};
 use crate::node_removal;
 
 /// How urgently a node should be emptied, most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 pub enum Group {
     /// The node is cordoned, tainted for removal, or deleted.
     Draining,
@@ -22,12 +22,7 @@ pub enum Group {
 impl Group {
     /// Returns the name used in metrics and messages.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Draining => "Draining",
-            Self::Planned => "Planned",
-            Self::Drifted => "Drifted",
-            Self::Normal => "Normal",
-        }
+        self.into()
     }
 }
 

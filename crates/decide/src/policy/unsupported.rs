@@ -2,7 +2,7 @@
 
 // Listed in docs/reference/reasons.md as: Unsupported workloads
 /// The reason that a workload cannot currently be handed over in its mode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Unsupported {
     /// The Deployment is paused, so it cannot roll out. Run `kubectl rollout resume`, or set `handover: Auto`.
     Paused,
@@ -85,30 +85,7 @@ impl Unsupported {
 
     /// Returns the reason used in conditions, Events and metrics.
     pub fn reason(self) -> &'static str {
-        match self {
-            Self::Paused => "Paused",
-            Self::ZeroReplicas => "ZeroReplicas",
-            Self::MoreThanOneReplica(_) => "MoreThanOneReplica",
-            Self::LossyStrategy => "LossyStrategy",
-            Self::Recreate => "Recreate",
-            Self::AutoscalerAtMaximum(_) => "AutoscalerAtMaximum",
-            Self::AutoscalerPaused => "AutoscalerPaused",
-            Self::ScaleDisabled => "ScaleDisabled",
-            Self::RestartDisabled => "RestartDisabled",
-            Self::DetachDisabled => "DetachDisabled",
-            Self::RolloutFailed => "RolloutFailed",
-            Self::RolloutNeedsScale => "RolloutNeedsScale",
-            Self::RolloutInProgress => "RolloutInProgress",
-            Self::ReadWriteOnceVolume => "ReadWriteOnceVolume",
-            Self::PinnedToNode => "PinnedToNode",
-            Self::SelfAffinity => "SelfAffinity",
-            Self::DataStore => "DataStore",
-            Self::WritableVolume => "WritableVolume",
-            Self::NoSurge => "NoSurge",
-            Self::RequiredSpread => "RequiredSpread",
-            Self::ZeroBudget => "ZeroBudget",
-            Self::BudgetsUnknown => "BudgetsUnknown",
-        }
+        self.into()
     }
 
     /// Describes the problem and, if it needs one, the fix.

@@ -180,7 +180,7 @@ pub struct HoldWait {
 
 // Listed in docs/reference/reasons.md as: Reasons to wait
 /// The reason for which a handover's hold continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum WaitReason {
     /// The replacement pod makes progress, or a handover ahead of this one does.
     Progress,
@@ -197,12 +197,7 @@ impl WaitReason {
 
     /// Returns the reason of the condition `Waiting`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Progress => "Progress",
-            Self::LastPod => "LastPod",
-            Self::Budget => "Budget",
-            Self::Policy => "Policy",
-        }
+        self.into()
     }
 
     /// Returns a clause that follows "because".
@@ -241,7 +236,7 @@ impl Mode {
 
 // Listed in docs/reference/reasons.md as: Hold phases
 /// The state of a hold.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 pub enum Phase {
     /// The hold is recorded, and the controller has not processed it yet. Only `belay_holds` uses this name, and
     /// `status.phase` is empty.
@@ -259,7 +254,7 @@ pub enum Phase {
 
 // Listed in docs/reference/reasons.md as: Hold outcomes
 /// How a hold ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Outcome {
     /// The replacement pod is available, or a rollout of the Deployment is already replacing the pod.
     HandedOver,
@@ -287,12 +282,7 @@ pub enum Outcome {
 impl Phase {
     /// Returns the value of `status.phase`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "Pending",
-            Self::Active => "Active",
-            Self::Released => "Released",
-            Self::Completed => "Completed",
-        }
+        self.into()
     }
 
     /// Returns whether the pod can be evicted.
@@ -304,17 +294,7 @@ impl Phase {
 impl Outcome {
     /// Returns the value used in `status.outcome`, metrics and Events.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::HandedOver => "HandedOver",
-            Self::NotNeeded => "NotNeeded",
-            Self::VictimGone => "VictimGone",
-            Self::Expired => "Expired",
-            Self::Failed => "Failed",
-            Self::Reverted => "Reverted",
-            Self::Abandoned => "Abandoned",
-            Self::JobEnded => "JobEnded",
-            Self::Retired => "Retired",
-        }
+        self.into()
     }
 
     /// Returns whether the workload might have had no available pod, which an operator should investigate.

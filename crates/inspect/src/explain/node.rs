@@ -20,23 +20,21 @@ use super::unread::write_unread;
 const MAX_REMOVALS: usize = 5;
 
 /// The explanation of a node.
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
     name: String,
     /// Whether deletion costs are enabled. If not, the report shows the values that Belay would set.
     enabled: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<String>,
     /// `Draining`, `Planned`, `Drifted`, `Normal` or `Protected`.
     group: &'static str,
     /// Explanation of the group.
     because: String,
     /// The node's position in the order in which nodes should be emptied. Omitted if the node has no rank.
-    #[serde(skip_serializing_if = "Option::is_none")]
     rank: Option<RankReport>,
     /// Number of pods that would have to move to other nodes. Omitted if the node is protected.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pods: Option<u32>,
     /// The ReplicaSets and ReplicationControllers that have pods on the node.
     workloads: Vec<WorkloadReport>,

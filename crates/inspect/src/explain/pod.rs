@@ -39,20 +39,18 @@ use super::unread::write_unread;
 use crate::eviction;
 
 /// The explanation of a pod.
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
     namespace: String,
     name: String,
     uid: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
     /// The result of `belay fit`. Omitted unless the pod is pending.
     /// Requires permission to list nodes and all pods.
-    #[serde(skip_serializing_if = "Option::is_none")]
     fit: Option<FitReport>,
     /// The pod's busy state. Omitted if no busy rule selects the pod.
-    #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<StateReport>,
     /// The annotations and labels that tell other tools about the pod's state.
     hints: Vec<Hint>,
@@ -64,7 +62,6 @@ pub struct Report {
     holds: Vec<HoldReport>,
     /// Why the pod blocks the removal of its node. Omitted if it does not.
     /// A blocked node has no rank.
-    #[serde(skip_serializing_if = "Option::is_none")]
     must_stay: Option<&'static str>,
     /// What each tool that removes pods or nodes would do. `remover` is the tool's name, `verdict` is `Stays`, `Waits`,
     /// `Goes` or `Ignored`, and `because` is an explanation.

@@ -27,6 +27,7 @@ use super::unread::write_unread;
 use crate::eviction;
 
 /// The explanation of a Deployment or Rollout.
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
@@ -36,10 +37,8 @@ pub struct Report {
     replicas: i32,
     strategy: &'static str,
     /// Omitted if the workload is not opted in.
-    #[serde(skip_serializing_if = "Option::is_none")]
     protection: Option<ProtectionReport>,
     /// The error in the workload's handover annotation.
-    #[serde(skip_serializing_if = "Option::is_none")]
     mistake: Option<String>,
     /// The first lines of the text output.
     #[serde(skip)]
@@ -48,10 +47,8 @@ pub struct Report {
     /// They are computed now, so they differ from the stored status if the controller is not running.
     conditions: Vec<ConditionReport>,
     /// The autoscaler that controls the replica count, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
     autoscaler: Option<String>,
     /// The temporary replicas that a handover added.
-    #[serde(skip_serializing_if = "Option::is_none")]
     surge: Option<String>,
     pods: Vec<PodReport>,
     /// The workload's EvictionHolds.

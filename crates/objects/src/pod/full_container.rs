@@ -13,42 +13,30 @@ use crate::service_references::config_maps::EnvSource;
 use crate::{ConfigMapUse, ServiceDigest, or_default, service_references};
 
 /// A container as it appears in the input.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct FullContainer {
+    #[serde_with(skip_apply)]
     name: String,
-    #[serde(default, deserialize_with = "or_default")]
     resources: ContainerResources,
-    #[serde(default, deserialize_with = "or_default")]
     ports: Vec<Port>,
-    #[serde(default, deserialize_with = "or_default")]
     restart_policy: String,
-    #[serde(default, deserialize_with = "or_default")]
     restart_policy_rules: Vec<RestartRule>,
-    #[serde(default)]
     image: Option<String>,
     /// Only a snapshot has it, instead of the image.
-    #[serde(default)]
     role: Option<ContainerRole>,
     /// Only a snapshot has this field and the next, instead of the mounts.
-    #[serde(default)]
     data_volume: Option<String>,
-    #[serde(default)]
     data_mounts: Option<Vec<DataMount>>,
-    #[serde(default, deserialize_with = "or_default")]
     volume_mounts: Vec<Option<Mount>>,
-    #[serde(default, deserialize_with = "or_default")]
     command: Vec<Option<String>>,
-    #[serde(default, deserialize_with = "or_default")]
     args: Vec<Option<String>>,
-    #[serde(default, deserialize_with = "or_default")]
     env: Vec<Option<EnvVar>>,
-    #[serde(default, deserialize_with = "or_default")]
     env_from: Vec<Option<EnvSource>>,
-    #[serde(default, deserialize_with = "or_default")]
     lifecycle: Lifecycle,
-    #[serde(default)]
     readiness_probe: Option<Present>,
+    #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "super::security::unless_empty")]
     security_context: Option<Box<SecurityContext>>,
 }

@@ -29,28 +29,15 @@ const BASELINE_CAPABILITIES: [&str; 13] = [
 ];
 
 /// `securityContext` of a pod or a container.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SecurityContext {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     privileged: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
     allow_privilege_escalation: Option<bool>,
-    #[serde(default, skip_serializing_if = "is_default")]
     run_as_non_root: Option<bool>,
-    #[serde(default, skip_serializing_if = "is_default")]
     run_as_user: Option<i64>,
-    #[serde(default, skip_serializing_if = "is_default")]
     seccomp_profile: Option<SeccompProfile>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     capabilities: Capabilities,
 }
 
@@ -78,19 +65,10 @@ struct SeccompProfile {
     type_: String,
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Capabilities {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     add: Vec<String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
     drop: Vec<String>,
 }
 

@@ -169,13 +169,10 @@ impl Volume {
 }
 
 /// `emptyDir` of a volume.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EmptyDir {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "String::is_empty"
-    )]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub medium: String,
 }
 

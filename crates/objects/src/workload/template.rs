@@ -119,60 +119,29 @@ pub enum TemplateBody {
 }
 
 /// The fields of a pod spec that affect a handover. The webhook reads them from the API, and a snapshot stores them.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverSpec {
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub node_name: String,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub node_selector: BTreeMap<String, String>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub affinity: Affinity,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub tolerations: Vec<Toleration>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub topology_spread_constraints: Vec<SpreadConstraint>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<TemplateContainer>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     pub(super) init_containers: Vec<TemplateContainer>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub volumes: Vec<Volume>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub readiness_gates: Vec<Present>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,
 }
 
@@ -223,37 +192,30 @@ impl HandoverSpec {
     }
 }
 
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplateContainer {
     /// Reading moves it to [`WorkloadTemplate::containers`].
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     name: String,
     /// Reading replaces it with `role`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     image: String,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     role: Option<ContainerRole>,
     /// Reading moves what they show to the volumes.
-    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    #[serde(skip_serializing)]
     volume_mounts: Vec<Option<Mount>>,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
-    #[serde(
-        default,
-        deserialize_with = "or_default",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<Port>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub readiness_probe: Option<Probe>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub liveness_probe: Option<Probe>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub startup_probe: Option<Probe>,
 }
 

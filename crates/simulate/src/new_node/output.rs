@@ -31,17 +31,15 @@ pub struct AllocatedDevice {
 }
 
 /// A result that Belay cannot predict for a new node.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Unpredictable {
     /// `NAMESPACE/NAME` of the pod or its DaemonSet. Omitted if the entry is about a device pool.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
     /// Name of the claim in the pod's `spec.resourceClaims`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub claim: Option<String>,
     /// Name of the new node's pool.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
     /// Machine-readable reason why the result cannot be predicted.
     #[schemars(with = "String")]
