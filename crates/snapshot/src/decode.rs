@@ -34,9 +34,6 @@ pub const AUTOSCALER_STATUS: &str = "cluster-autoscaler-status";
 /// The status's key in that ConfigMap.
 pub(super) const STATUS_KEY: &str = "status";
 
-/// The start of each object in a snapshot.
-pub(super) const TYPE_PREFIX: &str = r#"{"apiVersion":""#;
-
 /// A parsed object.
 #[derive(Debug)]
 pub(super) enum Parsed {
@@ -92,7 +89,7 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
 /// Returns the type of compact JSON that starts with it, as every item of a snapshot does. This is faster than aborting
 /// a parser, which has to build an error.
 pub(super) fn leading_type(text: &str) -> Option<TypeMeta> {
-    let rest = text.strip_prefix(TYPE_PREFIX)?;
+    let rest = text.strip_prefix(r#"{"apiVersion":""#)?;
     let (api_version, rest) = split_at_closing_quote(rest)?;
     let rest = rest.strip_prefix(r#","kind":""#)?;
     let (kind, _) = split_at_closing_quote(rest)?;

@@ -14,7 +14,7 @@ use super::error::{Cause, LineError};
 use super::kinds::TypeMeta;
 use super::text::Text;
 use super::value::Syntax;
-use super::yaml::{self, Part};
+use super::yaml::{self, RepeatedField, Rest};
 use super::{archive, binary, limits, stray_lines};
 
 /// The line that `kubectl cluster-info dump` writes before a container log in single-file output
@@ -182,8 +182,8 @@ fn next_section(
     }
 }
 
-/// Reads a document item by item. If items cannot be parsed separately, as with aliases, falls back to the full parser,
-/// unless the document is too large or that parser has failed too often in this file.
+/// Reads a document item by item. If items cannot be parsed separately, as with aliases, parses it as a whole,
+/// unless the document is too large or that has failed too often in this file.
 fn read_document(
     text: &mut Text<'_>,
     collector: &mut Collector,
@@ -198,12 +198,12 @@ fn read_document(
     let mark = collector.mark();
     let result = read_by_item(text, collector);
 
-    let full_parser_may_succeed = match &result {
+    let whole_document_may_succeed = match &result {
         Ok(()) => collector.has_syntax_error_since(mark),
-        Err(error) => full_parser_may_accept(&error.cause, syntax),
+        Err(error) => whole_document_may_accept(&error.cause, syntax),
     };
-    let may_retry = collector.file.full_parser_failures < limits::MAX_FULL_PARSER_FAILURES;
-    if !full_parser_may_succeed || !may_retry {
+    let may_retry = collector.file.whole_document_failures < limits::MAX_WHOLE_DOCUMENT_FAILURES;
+    if !whole_document_may_succeed || !may_retry {
         return result;
     }
 
@@ -215,11 +215,11 @@ fn read_document(
         return explain_unresolved_alias(result, collector, mark);
     }
     collector.roll_back(mark);
-    match read_with_full_parser(text, collector, syntax) {
-        Err(error) if is_full_parser_failure(&error.cause) => {
+    match read_whole_document(text, collector, syntax) {
+        Err(error) if is_whole_document_failure(&error.cause) => {
             // Reading by item keeps the intact items, and its errors are more precise.
-            collector.file.full_parser_failures =
-                collector.file.full_parser_failures.saturating_add(1);
+            collector.file.whole_document_failures =
+                collector.file.whole_document_failures.saturating_add(1);
             collector.roll_back(mark);
             read_by_item(text, collector)
         }
@@ -228,7 +228,7 @@ fn read_document(
 }
 
 /// Returns whether an error from reading by item can occur in a valid document.
-fn full_parser_may_accept(cause: &Cause, syntax: Syntax) -> bool {
+fn whole_document_may_accept(cause: &Cause, syntax: Syntax) -> bool {
     match cause {
         Cause::Malformed(_) | Cause::Alias | Cause::ExpansionTooLarge => true,
         // The scanner misreads a brace or quote inside an unquoted scalar.
@@ -239,8 +239,8 @@ fn full_parser_may_accept(cause: &Cause, syntax: Syntax) -> bool {
     }
 }
 
-/// Returns whether an error means that the full parser cannot read the document either.
-fn is_full_parser_failure(cause: &Cause) -> bool {
+/// Returns whether an error means that the document cannot be parsed as a whole either.
+fn is_whole_document_failure(cause: &Cause) -> bool {
     matches!(
         cause,
         Cause::Malformed(_)
@@ -252,7 +252,7 @@ fn is_full_parser_failure(cause: &Cause) -> bool {
     )
 }
 
-/// Returns the result for a document that is too large for the full parser. If it has an alias, its size is the error.
+/// Returns the result for a document that is too large to be parsed as a whole. If it has an alias, its size is the error.
 fn explain_unresolved_alias(
     result: Result<(), LineError>,
     collector: &Collector,
@@ -271,8 +271,8 @@ fn explain_unresolved_alias(
     }
 }
 
-/// Reads an entire document with the full YAML parser.
-fn read_with_full_parser(
+/// Reads a document as a whole, with its aliases.
+fn read_whole_document(
     text: &mut Text<'_>,
     collector: &mut Collector,
     syntax: Syntax,
@@ -282,41 +282,28 @@ fn read_with_full_parser(
     let document = std::str::from_utf8(&text.rest()[..end])
         .map_err(|_| LineError::at(line, Cause::Encoding))?;
 
+    let repeated_field = if collector.reads_manifests() {
+        RepeatedField::Replaces
+    } else {
+        RepeatedField::IsError
+    };
     let mut list = ListReader::new(collector, Syntax::Flow, line, &TypeMeta::default());
-    let mut rest = None;
-    let mut item_error = None;
-    let result = yaml::document(document, &mut |part| match part {
-        Part::Item(json) => match list.item(json.as_bytes(), line) {
-            Ok(()) => true,
-            Err(error) => {
-                item_error = Some(error);
-                false
-            }
-        },
-        Part::Rest { json, has_items } => {
-            rest = Some((json.to_owned(), has_items));
-            true
-        }
-    });
-    if let Some(error) = item_error {
-        return Err(error);
+    let Rest { fields, has_items } = yaml::document(document, line, repeated_field, &mut |json| {
+        list.item(json.as_bytes(), line)
+    })?;
+    if syntax == Syntax::Block && stray_lines::has_stray_key(&fields) {
+        return Err(LineError::at(line, Cause::StrayLine));
     }
-    result.map_err(|malformed| malformed.into_line_error(line))?;
 
-    if let Some((json, has_items)) = rest {
-        if syntax == Syntax::Block && stray_lines::has_stray_key(&json) {
-            return Err(LineError::at(line, Cause::StrayLine));
-        }
-        let type_meta = type_of(&json, Syntax::Flow).unwrap_or_default();
-        if has_items && syntax == Syntax::Block && type_meta.is_truncated_list() {
-            return Err(LineError::at(line, Cause::Truncated("a list")));
-        }
-
-        if has_items || type_meta.kind.ends_with("List") {
-            list.end(&type_meta)?;
-        } else {
-            collector.read_single(json.as_bytes(), Syntax::Flow, line)?;
-        }
+    let json = fields.to_string();
+    let type_meta = type_of(&json, Syntax::Flow).unwrap_or_default();
+    if has_items && syntax == Syntax::Block && type_meta.is_truncated_list() {
+        return Err(LineError::at(line, Cause::Truncated("a list")));
+    }
+    if has_items || type_meta.kind.ends_with("List") {
+        list.end(&type_meta)?;
+    } else {
+        collector.read_single(json.as_bytes(), Syntax::Flow, line)?;
     }
 
     text.advance(end);

@@ -17,6 +17,9 @@ pub const MAX_OBJECT_BYTES: usize = 64 << 20;
 /// Maximum size of a YAML document that cannot be split into items.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 
+/// Maximum size of such a document's items as JSON, after its aliases are expanded.
+pub(super) const MAX_EXPANDED_BYTES: usize = 8 * MAX_DOCUMENT_BYTES;
+
 /// Maximum size of the list items that are buffered until the list's `kind` is known.
 pub(super) const MAX_UNTYPED_ITEM_BYTES: usize = 256 << 20;
 
@@ -33,8 +36,8 @@ pub(super) const MAX_CONFIG_MAP_DEPENDENCIES: usize = 250_000;
 /// Maximum size of the headers between two members of a tar archive. Paths and extended attributes take a few KiB.
 pub(super) const MAX_TAR_HEADER_BYTES: u64 = 1 << 20;
 
-/// Maximum number of documents per file for which the full parser may fail. Each attempt can scan the rest of the file.
-pub(super) const MAX_FULL_PARSER_FAILURES: u8 = 8;
+/// Maximum number of documents per file that may fail to be parsed as a whole. Each attempt can scan the rest of the file.
+pub(super) const MAX_WHOLE_DOCUMENT_FAILURES: u8 = 8;
 
 /// Maximum number of items that are skipped for an alias without an anchor. Each takes several attempts to parse.
 pub(super) const MAX_UNRESOLVED_ALIASES: usize = 100;

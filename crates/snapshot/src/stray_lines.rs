@@ -1,8 +1,6 @@
 //! Finds the unindented lines that are not part of a document, such as a shell prompt or a command's error.
 
-use std::collections::BTreeMap;
-
-use serde_json::value::RawValue;
+use serde_json::Value;
 
 use super::error::{Cause, TAB};
 
@@ -36,8 +34,8 @@ fn is_message(key: &[u8]) -> bool {
     key.contains(&b' ') || MESSAGE_KEYS.contains(&key)
 }
 
-/// Returns whether the parser has read a message, such as `error: forbidden`, as an entry of this JSON object.
-pub(super) fn has_stray_key(json: &str) -> bool {
-    let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
-    entries.keys().any(|key| is_message(key.as_bytes()))
+/// Returns whether the parser has read a message, such as `error: forbidden`, as an entry of this object.
+pub(super) fn has_stray_key(object: &Value) -> bool {
+    let mut entries = object.as_object().into_iter().flatten();
+    entries.any(|(key, _)| is_message(key.as_bytes()))
 }

@@ -10,11 +10,11 @@ use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, 
 
 pub use self::compose::RepeatedField;
 pub(crate) use self::compose::to_value;
-pub(crate) use self::document::{Part, document};
+pub(crate) use self::document::{Rest, document};
 use super::error::{Flaw, Malformed, TAB, without_location};
 use super::limits::MAX_DEPTH;
 
-fn parser_options(alias_limit: usize) -> Options {
+fn parser_options() -> Options {
     options! {
         budget: budget! {
             max_events: usize::MAX,
@@ -22,9 +22,7 @@ fn parser_options(alias_limit: usize) -> Options {
             max_total_scalar_bytes: usize::MAX,
             max_total_comment_bytes: usize::MAX,
             max_depth: MAX_DEPTH,
-            max_aliases: alias_limit,
-            // `document` limits alias expansion.
-            enforce_alias_anchor_ratio: false,
+            max_aliases: 0,
         },
         // As in JSON, the last duplicate key wins.
         duplicate_keys: DuplicateKeyPolicy::PassThrough,
@@ -56,7 +54,6 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
             breach: BudgetBreach::Depth { .. },
             ..
         } => return too_deep(line),
-        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => Flaw::ExpansionTooLarge,
         cause => return syntax_error(text, line, &UserMessageFormatter.format_message(cause)),
     };
     Malformed { line, flaw }
@@ -108,7 +105,7 @@ fn whitespace_problem(line: &str) -> Option<&'static str> {
 ///
 /// The parser is compiled again for every struct in `S`, which makes the binary large. Parse an object into a value instead.
 pub fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
-    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
+    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(), |deserializer| {
         seed.deserialize(deserializer)
     })
     .map_err(|error| to_malformed(&error, text))

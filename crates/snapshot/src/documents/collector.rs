@@ -76,8 +76,8 @@ pub(crate) struct FileState {
     pub(crate) is_cluster_info_dump: bool,
     /// The positions of the manifests that no `---` follows, with the line at which the next document starts.
     pub(crate) missing_separators: Vec<(Range<usize>, u64)>,
-    /// Number of documents that the full parser could not read either.
-    pub(super) full_parser_failures: u8,
+    /// Number of documents that could not be parsed as a whole either.
+    pub(super) whole_document_failures: u8,
     /// Number of items that were skipped for an alias since the last rollback.
     unresolved_aliases: usize,
 }

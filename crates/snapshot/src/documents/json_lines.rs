@@ -3,11 +3,14 @@
 use super::collector::Collector;
 use super::flow::value_end;
 use crate::batch::Batch;
-use crate::decode::{TYPE_PREFIX, leading_type};
+use crate::decode::leading_type;
 use crate::error::LineError;
 use crate::kinds::ReadAs;
 use crate::text::Text;
 use crate::value::Syntax;
+
+/// More than the `apiVersion` and `kind` of any cluster object need.
+const MAX_TYPE_BYTES: usize = 128;
 
 /// Reads up to the first text that is not a cluster object which starts with its type.
 pub(super) fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
@@ -30,10 +33,20 @@ fn add_next(
     // An earlier checkpoint would keep all objects in the buffer.
     text.set_checkpoint();
     let start = usize::from(text.byte(0)? == Some(b'\n'));
-    text.byte(start + TYPE_PREFIX.len())?;
-    if !text.rest()[start..].starts_with(TYPE_PREFIX.as_bytes()) {
+
+    // The type must be known first, because a list can be too large to scan as one value.
+    text.byte(start + MAX_TYPE_BYTES)?;
+    let rest = &text.rest()[start..];
+    let prefix = rest
+        .get(..MAX_TYPE_BYTES)
+        .unwrap_or(rest)
+        .utf8_chunks()
+        .next();
+    let type_meta = prefix.and_then(|prefix| leading_type(prefix.valid()));
+    let read_as = type_meta.map(|type_meta| collector.read_as(&type_meta));
+    let Some(read_as @ (ReadAs::Object(..) | ReadAs::Related(_))) = read_as else {
         return Ok(false);
-    }
+    };
 
     let end = match value_end(text, start) {
         Ok(end) => end,
@@ -41,10 +54,6 @@ fn add_next(
         Err(error) => return Err(error),
     };
     let Ok(json) = std::str::from_utf8(&text.rest()[start..end]) else {
-        return Ok(false);
-    };
-    let read_as = leading_type(json).map(|type_meta| collector.read_as(&type_meta));
-    let Some(read_as @ (ReadAs::Object(..) | ReadAs::Related(_))) = read_as else {
         return Ok(false);
     };
 

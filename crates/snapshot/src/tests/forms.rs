@@ -397,3 +397,26 @@ fn lines_of_json_keep_their_order_and_their_line_numbers() {
     let warning = &info.input_warnings()[0].message;
     assert!(warning.contains("line 15001"), "{warning}");
 }
+
+#[test]
+fn aliases_and_merge_keys_are_expanded_without_changing_text() {
+    let text = "apiVersion: v1\nkind: List\nitems:\n\
+                - &node {apiVersion: v1, kind: Node, metadata: {name: a, labels: &labels {v: 1.10, zone: a}}}\n\
+                - <<: *node\n  metadata: {name: b, labels: {zone: b, <<: [*labels]}}\n";
+    let (objects, _) = read_bytes("f", text.as_bytes()).unwrap();
+    assert_eq!(names(&objects), ["Node a", "Node b"]);
+    let labels = ["v", "zone"].map(|key| objects[1].metadata().label(key));
+    assert_eq!(labels, [Some("1.10"), Some("b")]);
+}
+
+#[test]
+fn compact_list_can_exceed_the_limit_of_one_object() {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "a".repeat(1 << 20)});
+    let secrets = format!("{secret},").repeat(66);
+    let node = skipped::node("a");
+    let text = format!(r#"{{"apiVersion":"v1","kind":"List","items":[{secrets}{node}]}}"#);
+    assert_eq!(
+        names(&read_bytes("f", text.as_bytes()).unwrap().0),
+        ["Node a"]
+    );
+}
