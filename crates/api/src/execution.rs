@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use strum::IntoEnumIterator as _;
 
 /// A consolidation command that Belay is executing. To cancel the command before the Deleting step, annotate one of its
 /// nodes with karpenter.sh/do-not-disrupt=true.
@@ -196,8 +197,7 @@ impl From<&decided::Execution> for Execution {
 /// An unknown step, written by another Belay version, is converted to `Withdrawing` so that the command is undone.
 impl From<Execution> for decided::Execution {
     fn from(execution: Execution) -> Self {
-        let step = Step::ALL
-            .into_iter()
+        let step = Step::iter()
             .find(|known| known.as_str() == execution.step)
             .unwrap_or(Step::Withdrawing);
 
@@ -247,9 +247,7 @@ impl From<Execution> for decided::Execution {
 impl Withdrawal {
     /// Returns `None` if this version does not know the reason.
     fn into_decided(self) -> Option<decided::Withdrawal> {
-        let reason = Reason::ALL
-            .into_iter()
-            .find(|known| known.as_str() == self.reason)?;
+        let reason = Reason::iter().find(|known| known.as_str() == self.reason)?;
         Some(reason.because(self.message))
     }
 }

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use strum::IntoEnumIterator as _;
+
 use crate::labels::{CNPG_CLUSTER, CNPG_INSTANCE_ROLE};
 
 /// The annotation on the budgets of AKS's Eviction Autoscaler.
 pub const OWNED_BY: &str = "ownedBy";
 
 /// An operator that affects drains.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter)]
 pub enum Operator {
     CloudNativePg,
     EvictionAutoscaler,
@@ -290,17 +292,6 @@ const ZALANDO_POSTGRES: Profile = Profile {
 };
 
 impl Operator {
-    const ALL: [Self; 8] = [
-        Self::CloudNativePg,
-        Self::EvictionAutoscaler,
-        Self::KubeVirt,
-        Self::Longhorn,
-        Self::OpenShift,
-        Self::Rook,
-        Self::Strimzi,
-        Self::ZalandoPostgres,
-    ];
-
     pub fn profile(self) -> &'static Profile {
         match self {
             Self::CloudNativePg => &CLOUD_NATIVE_PG,
@@ -316,16 +307,12 @@ impl Operator {
 
     /// Returns the operator that opens this budget during a drain.
     pub fn from_budget(budget: &BudgetIdentity<'_>) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|operator| (operator.profile().owns_budget)(budget))
+        Self::iter().find(|operator| (operator.profile().owns_budget)(budget))
     }
 
     /// Returns the operator whose pods belong to their node if their owner has this API group and kind.
     pub fn from_node_pod_owner(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
+        Self::iter().find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
     }
 
     /// Returns the operator that runs a pod for its node, although the pod has no owner.
@@ -338,7 +325,7 @@ impl Operator {
 
     /// Returns the operator whose pods are [`Instances`] if their owner has this API group and kind.
     pub fn from_instance_owner(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|operator| {
+        Self::iter().find(|operator| {
             let instances = operator.profile().instances;
             instances.is_some_and(|instances| instances.owner == (group, kind))
         })
@@ -346,16 +333,13 @@ impl Operator {
 
     /// Returns the operator whose pods run continuously if their owner has this API group and kind.
     pub fn from_server_pod_owner(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|operator| operator.profile().server_pod_owner == Some((group, kind)))
+        Self::iter().find(|operator| operator.profile().server_pod_owner == Some((group, kind)))
     }
 }
 
 /// Returns whether each pod of the budget has a dedicated Deployment, although the pods are replicas of one service.
 pub fn spans_deployments(budget_name: &str) -> bool {
-    Operator::ALL
-        .into_iter()
+    Operator::iter()
         .filter_map(|operator| operator.profile().spanning_budgets)
         .any(|prefix| budget_name.starts_with(prefix))
 }

@@ -396,7 +396,7 @@ fn invalid_or_oversized_manifest_is_rejected() {
         (deployment(&format!("paused: {}", "x".repeat(9 << 20))), "exceeds the limit of 8 MiB for manifests"),
         (
             "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n    nodeName: a\n  hostname: b\n".to_owned(),
-            "line 6: invalid YAML: expected a key",
+            "line 6: while parsing a block mapping, did not find expected key",
         ),
         (object("apps/v1 deployment", TEMPLATE), "use kind \"Deployment\" in apiVersion \"apps/v1\""),
         (object("extensions/v1beta1 Deployment", TEMPLATE), "unknown kind \"Deployment\" in apiVersion \"extensions"),

@@ -4,10 +4,12 @@ mod template;
 
 pub(crate) use self::template::{Template, claim, container, resources};
 
+use strum::IntoEnumIterator as _;
+
 use crate::fields::{Field, InvalidField};
 
 /// A kind that is a pod or creates pods directly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter)]
 pub(crate) enum WorkloadKind {
     Pod,
     Deployment,
@@ -20,21 +22,8 @@ pub(crate) enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    const ALL: [Self; 8] = [
-        Self::Pod,
-        Self::Deployment,
-        Self::ReplicaSet,
-        Self::ReplicationController,
-        Self::StatefulSet,
-        Self::Job,
-        Self::CronJob,
-        Self::Rollout,
-    ];
-
     pub(crate) fn find(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|candidate| candidate.group_and_kind() == (group, kind))
+        Self::iter().find(|candidate| candidate.group_and_kind() == (group, kind))
     }
 
     pub(crate) fn group_and_kind(self) -> (&'static str, &'static str) {

@@ -68,8 +68,8 @@ fn invalid_file_is_rejected() {
             r#"line 1: instance type "name" has the price "a""#,
         ),
         (
-            "[{\"name\": \"a\"},\n{\"name\": 1}]",
-            "line 2: invalid type: integer, expected a string",
+            "[{\"name\": \"a\"},\n{\"name\": {}}]",
+            "line 2: [1].name: invalid type: map, expected a string",
         ),
         (
             r#"[{"name": "", "offerings": [{"Price": 1}]}]"#,
@@ -354,7 +354,7 @@ fn errors_give_line_cause_and_example() {
         ),
         (
             "{\"m5.large\": 0.096,\n\"a\": [",
-            "line 2: invalid JSON: the file ends before",
+            "line 2: invalid JSON: EOF while parsing a list",
         ),
         ("- name: a\n\tofferings: []", "line 2: invalid YAML: "),
         (

@@ -338,6 +338,7 @@ pub(crate) fn without_rust_terms(message: &str) -> String {
         return message.to_owned();
     };
 
+    let found = found.replace("invalid type: sequence", "invalid type: list");
     let expected = match expected {
         "u16" | "u32" | "u64" => "a whole number, 0 or greater",
         "i32" | "i64" => "a whole number",

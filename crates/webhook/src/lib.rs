@@ -55,6 +55,7 @@ use memory::PodMemory;
 use recorder::Recorder;
 use review::{AdmissionResponse, Request, Review};
 use steering::SteeringState;
+use strum::IntoEnumIterator as _;
 
 /// The path for creations of pods that busy rules select.
 pub const BUSY_PATH: &str = "/mutate/busy";
@@ -170,7 +171,7 @@ impl Handlers {
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, strum::EnumIter)]
 enum Endpoint {
     Eviction,
     Standby,
@@ -182,16 +183,6 @@ enum Endpoint {
 }
 
 impl Endpoint {
-    const ALL: [Self; 7] = [
-        Self::Eviction,
-        Self::Standby,
-        Self::Canary,
-        Self::Pods,
-        Self::Busy,
-        Self::Bindings,
-        Self::Steering,
-    ];
-
     fn path(self) -> &'static str {
         match self {
             Self::Eviction => EVICTION_PATH,
@@ -220,11 +211,9 @@ impl Endpoint {
 
 /// Builds the router for all endpoints.
 pub fn router(handlers: Arc<Handlers>) -> Router {
-    Endpoint::ALL
-        .into_iter()
-        .fold(Router::new(), move |router, endpoint| {
-            router.route(endpoint.path(), post_handler(&handlers, endpoint))
-        })
+    Endpoint::iter().fold(Router::new(), move |router, endpoint| {
+        router.route(endpoint.path(), post_handler(&handlers, endpoint))
+    })
 }
 
 fn post_handler(handlers: &Arc<Handlers>, endpoint: Endpoint) -> MethodRouter {

@@ -29,7 +29,7 @@ const ENDPOINTS_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 const WATCH_EVENT_IN_FLIGHT: SignedDuration = SignedDuration::from_millis(500);
 
 /// An invariant, named after the violation that must never occur.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumIter)]
 pub(super) enum Invariant {
     LostRequest,
     DoubleRestart,
@@ -42,22 +42,6 @@ pub(super) enum Invariant {
     Unfinished,
     FailedOpen,
     SteadyStateWrite,
-}
-
-impl Invariant {
-    pub(super) const ALL: [Self; 11] = [
-        Self::LostRequest,
-        Self::DoubleRestart,
-        Self::PastDeadline,
-        Self::BelowFloor,
-        Self::JobLost,
-        Self::Leftover,
-        Self::HoldOpen,
-        Self::MissingReason,
-        Self::Unfinished,
-        Self::FailedOpen,
-        Self::SteadyStateWrite,
-    ];
 }
 
 impl fmt::Display for Invariant {

@@ -96,7 +96,7 @@ impl Setback {
 }
 
 /// The workload whose node is drained. Other pods on that node are evicted too.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumIter)]
 pub(super) enum Target {
     Single,
     Set,
@@ -107,18 +107,6 @@ pub(super) enum Target {
     Crowded,
     /// Replicas on one node, behind a PodDisruptionBudget that allows no eviction.
     Budgeted,
-}
-
-impl Target {
-    pub(super) const ALL: [Self; 7] = [
-        Self::Single,
-        Self::Set,
-        Self::Busy,
-        Self::Late,
-        Self::Blocked,
-        Self::Crowded,
-        Self::Budgeted,
-    ];
 }
 
 impl fmt::Display for Target {

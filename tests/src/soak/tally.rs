@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use strum::IntoEnumIterator as _;
+
 use super::judge::{EvictionCounts, Finding, Invariant};
 use super::plan::Target;
 use crate::load::LoadStats;
@@ -113,7 +115,7 @@ impl Tally {
             "drains",
             format!("{} of {}{interrupted}", self.drained(), self.planned),
         );
-        for target in Target::ALL {
+        for target in Target::iter() {
             row(
                 &format!("… {target}"),
                 self.drains
@@ -179,7 +181,7 @@ impl Tally {
                 format!("{}, {}", mebibytes(*start), mebibytes(*end)),
             );
         }
-        for invariant in Invariant::ALL {
+        for invariant in Invariant::iter() {
             row(
                 &format!("**{invariant}**"),
                 format!(

@@ -10,6 +10,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use strum::IntoEnumIterator as _;
 
 use super::{Metrics, register};
 
@@ -88,7 +89,7 @@ impl Commands {
             ),
         };
 
-        for reason in Reason::ALL {
+        for reason in Reason::iter() {
             commands.withdrawn.get_or_create(&reason.into()).inc_by(0);
         }
         commands

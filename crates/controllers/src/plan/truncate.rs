@@ -5,6 +5,7 @@ use std::io;
 use belay_api::consolidation_plan::{OmittedCounts, Published};
 use belay_plan_types::{CommandReport, LaneReport, Plan, Step};
 use serde::Serialize;
+use strum::IntoEnumIterator as _;
 
 /// Maximum size of a plan in bytes. It keeps the object below 256 KiB, including metadata and execution status.
 pub(super) const MAX_PLAN_BYTES: usize = 200 << 10;
@@ -20,7 +21,7 @@ const NODES_SHARE: usize = 4;
 const MAX_REQUIRED_STEPS: usize = 32;
 
 /// A list that can be truncated, in the plan itself or in each command, lane, step or blocker.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, strum::EnumIter)]
 enum List {
     Excluded,
     Obstacles,
@@ -72,30 +73,9 @@ fn required_steps(steps: &[Step]) -> usize {
 }
 
 impl List {
-    const ALL: [Self; 17] = [
-        Self::Excluded,
-        Self::Obstacles,
-        Self::Moves,
-        Self::InstanceTypes,
-        Self::Further,
-        Self::Lanes,
-        Self::Nodes,
-        Self::Diagnosis,
-        Self::KeptBy,
-        Self::Steps,
-        Self::StepMoves,
-        Self::StepNodes,
-        Self::StepNewNodes,
-        Self::Verdicts,
-        Self::Blockers,
-        Self::BlockerNodes,
-        Self::Warnings,
-    ];
-
     /// Returns the largest list that can be truncated.
     fn largest(published: &Published, required_steps: usize) -> Option<Self> {
-        let (bytes, list) = Self::ALL
-            .into_iter()
+        let (bytes, list) = Self::iter()
             .map(|list| (list.bytes(published, required_steps), list))
             .max_by_key(|(bytes, _)| *bytes)?;
         (bytes > 0).then_some(list)

@@ -30,7 +30,7 @@ pub struct Execution {
 
 // Listed in docs/reference/reasons.md as: Command steps
 /// The progress of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumIter)]
 pub enum Step {
     /// Belay adds the taint `belay.dev/consolidating:NoSchedule` to the nodes. It then validates the command.
     ///
@@ -55,15 +55,6 @@ pub enum Step {
 }
 
 impl Step {
-    pub const ALL: [Self; 6] = [
-        Self::Tainting,
-        Self::Validating,
-        Self::Launching,
-        Self::Evicting,
-        Self::Deleting,
-        Self::Withdrawing,
-    ];
-
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         self.into()
@@ -128,7 +119,7 @@ pub struct Withdrawal {
 
 // Listed in docs/reference/reasons.md as: Withdrawn commands
 /// The machine-readable reason for withdrawing a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumIter)]
 pub enum Reason {
     /// `consolidation.mode` is no longer `Execute`, or `belay cleanup` was run.
     ModeChanged,
@@ -167,20 +158,6 @@ pub enum Reason {
 }
 
 impl Reason {
-    pub const ALL: [Self; 11] = [
-        Self::ModeChanged,
-        Self::NotHandedOver,
-        Self::NoCandidate,
-        Self::NoBudget,
-        Self::NoPlace,
-        Self::ReplacementChanged,
-        Self::PoolLimits,
-        Self::ReplacementFailed,
-        Self::TaintRemoved,
-        Self::WriteRefused,
-        Self::TimedOut,
-    ];
-
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         self.into()

@@ -259,7 +259,7 @@ fn invalid_value_is_reported_with_field_and_line() {
         ),
         (
             pod("resources: [{cpu: 1}]"),
-            "spec.containers[1].resources of Pod web: invalid type: sequence, expected a map",
+            "spec.containers[1].resources of Pod web: invalid type: list, expected a map",
         ),
         (
             pod("ports: [{containerPort: &p http, hostPort: *p}]"),

@@ -7,6 +7,7 @@
 mod tests;
 
 use serde::{Deserialize, Deserializer, Serialize};
+use strum::VariantArray;
 
 use super::PodSpec;
 use crate::{KubernetesVersion, Meta, is_default, or_default};
@@ -134,7 +135,7 @@ impl SecurityPolicy {
 }
 
 /// A rule of the standards. The rules of the baseline level come first.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, VariantArray)]
 enum Check {
     HostNamespaces,
     Privileged,
@@ -151,21 +152,6 @@ enum Check {
 }
 
 impl Check {
-    const ALL: [Self; 12] = [
-        Self::HostNamespaces,
-        Self::Privileged,
-        Self::HostPath,
-        Self::HostPorts,
-        Self::BaselineCapabilities,
-        Self::Unconfined,
-        Self::PrivilegeEscalation,
-        Self::DroppedCapabilities,
-        Self::RestrictedCapabilities,
-        Self::RunAsNonRoot,
-        Self::RunAsUser,
-        Self::SeccompProfile,
-    ];
-
     /// Returns a clause without a subject.
     fn cause(self) -> &'static str {
         match self {
@@ -256,8 +242,8 @@ impl Check {
 /// The rules that a pod breaks at any level and in any version, so that its spec need not be retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SecurityViolations {
-    /// In the order of [`Check::ALL`].
-    is_violated: [bool; Check::ALL.len()],
+    /// In the order of [`Check::VARIANTS`].
+    is_violated: [bool; Check::VARIANTS.len()],
     is_windows: bool,
     has_user_namespace: bool,
 }
@@ -265,8 +251,9 @@ pub struct SecurityViolations {
 impl SecurityViolations {
     /// Returns the first cause for which a policy rejects the pod, as a clause without a subject.
     pub fn rejection(self, policy: SecurityPolicy) -> Option<&'static str> {
-        Check::ALL
-            .into_iter()
+        Check::VARIANTS
+            .iter()
+            .copied()
             .zip(self.is_violated)
             .find(|(check, is_violated)| *is_violated && check.applies(policy, self))
             .map(|(check, _)| check.cause())
@@ -276,7 +263,7 @@ impl SecurityViolations {
 impl PodSpec {
     pub fn security_violations(&self) -> SecurityViolations {
         SecurityViolations {
-            is_violated: Check::ALL.map(|check| check.is_violated_by(self)),
+            is_violated: std::array::from_fn(|index| Check::VARIANTS[index].is_violated_by(self)),
             is_windows: self.os.as_ref().is_some_and(|os| os.name == "windows"),
             has_user_namespace: self.host_users == Some(false),
         }

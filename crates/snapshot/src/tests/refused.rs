@@ -117,7 +117,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
         (
             "{\"apiVersion\": \"v1\", \"kind\": \"Node\",\n\"metadata\": {\"name\": [7]}}".into(),
-            ", line 2: metadata.name: invalid type: sequence, expected a string; fix the input, or export it again".into(),
+            ", line 2: metadata.name: invalid type: list, expected a string; fix the input, or export it again".into(),
         ),
         (
             format!("{LIST}  metadata:\n    name: b\nkind: List\n"),

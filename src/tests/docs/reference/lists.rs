@@ -5,7 +5,8 @@
 //! - For string literals, add the title as a heading to the module's doc comment, followed by items of the form
 //!   ``- `Name` (optional details): Description.`` Each name must be a string literal in that file.
 //! - For an enum, put [`ENUM_MARKER`] and the title on a line above it. A variant's description is the first paragraph
-//!   of its doc comment, and its name is the literal in the first match arm `Self::Variant => "Name"` below the enum.
+//!   of its doc comment. If the enum does not derive its names, a name is the literal in the first match arm
+//!   `Self::Variant => "Name"` below the enum.
 
 use std::sync::LazyLock;
 
@@ -97,6 +98,10 @@ fn enum_entries(source: &str, title: &str) -> Vec<Entry> {
         return Vec::new();
     };
     let (definition, below_enum) = below_marker.split_once("\n}\n").unwrap();
+    if definition.contains("strum::IntoStaticStr") {
+        return variants(definition);
+    }
+
     let mut named: Vec<Entry> = Vec::new();
     for variant in variants(definition) {
         let Some(name) = published_name(below_enum, &variant.name) else {

@@ -1,5 +1,7 @@
 use std::collections::BTreeSet;
 
+use strum::IntoEnumIterator as _;
+
 use super::*;
 
 #[test]
@@ -32,7 +34,7 @@ fn a_long_plan_has_every_target_and_every_fault() {
         .flat_map(|scene| &scene.drains)
         .map(|drain| drain.target)
         .collect();
-    assert_eq!(targets, Target::ALL.into());
+    assert_eq!(targets, Target::iter().collect());
     let setbacks: BTreeSet<_> = scenes
         .iter()
         .flat_map(|scene| &scene.drains)

@@ -1,3 +1,5 @@
+use strum::IntoEnumIterator as _;
+
 use super::*;
 
 fn clean_tally() -> Tally {
@@ -53,7 +55,7 @@ fn run_is_clean_if_complete_and_without_violations() {
         }
         .is_clean()
     );
-    for invariant in Invariant::ALL {
+    for invariant in Invariant::iter() {
         let mut violated = clean_tally();
         violated.record_finding(&Finding::new(invariant, "web", String::new()));
         assert!(!violated.is_clean(), "{invariant}");
@@ -68,7 +70,7 @@ fn table_has_a_row_per_invariant_and_aligned_columns() {
         ..Finding::new(Invariant::LostRequest, "web", String::new())
     });
     let table = tally.to_string();
-    for invariant in Invariant::ALL {
+    for invariant in Invariant::iter() {
         assert!(table.contains(&format!("| **{invariant}**")), "{table}");
     }
     assert!(

@@ -253,7 +253,9 @@ async fn unreadable_item_is_skipped_with_warning() {
         belay_plan_types::WarningReason::UnreadableObject
     );
     assert!(
-        warning.message.contains("Pod shop/bad: invalid type"),
+        warning
+            .message
+            .contains("Pod shop/bad: spec.containers: invalid type"),
         "{warning:?}"
     );
     assert!(cluster.info.has_read(Kind::Pod));

@@ -470,7 +470,9 @@ async fn draining_or_drifted_node_shows_reason() {
             "the node is being removed: cordoned",
         ),
         (
-            node(&json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted"}]}})),
+            node(
+                &json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]}}),
+            ),
             "Draining",
             "the node is being removed: Karpenter",
         ),

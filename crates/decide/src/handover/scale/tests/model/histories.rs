@@ -458,7 +458,7 @@ fn histories_cover_every_outcome_and_response() {
         vec(any_step(), 60..150),
     );
     let mut reasons = std::collections::BTreeSet::new();
-    let mut counts = [0; 5];
+    let mut counts = [0; 3];
     for _ in 0..400 {
         let (config, startup, history) =
             strategy.new_tree(&mut runner).expect("a history").current();
