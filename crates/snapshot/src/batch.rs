@@ -15,8 +15,10 @@ use super::store::Entry;
 use super::value::Syntax;
 use super::{Configuration, Header};
 
-/// Batch size in bytes. A batch below one eighth of this uses one thread, because starting more would take longer.
 const BATCH_BYTES: usize = 8 << 20;
+
+/// A smaller batch uses one thread, because starting more would take longer.
+const MIN_PARALLEL_BYTES: usize = 64 << 10;
 
 /// A decoded object in its stored form.
 #[derive(Debug)]
@@ -70,7 +72,7 @@ impl Batch {
 
     /// Decodes and clears the batch. Returns the objects in input order.
     pub(super) fn read(&mut self) -> Vec<Decoded> {
-        let cores = if self.text.len() < BATCH_BYTES / 8 {
+        let cores = if self.text.len() < MIN_PARALLEL_BYTES {
             1
         } else {
             thread::available_parallelism().map_or(1, NonZero::get)

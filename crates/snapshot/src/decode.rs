@@ -168,12 +168,14 @@ fn read_object<K, T>(
 where
     K: for<'de> DeserializeSeed<'de, Value = T> + Copy,
 {
-    if syntax == Syntax::Flow
-        && let Ok(object) = read_json()
-    {
-        return Ok(object);
+    match (syntax == Syntax::Flow).then(read_json) {
+        Some(Ok(object)) => Ok(object),
+        // A value would retain only the last one.
+        Some(Err(error)) if error.to_string().starts_with("duplicate field") => {
+            Err(Malformed::from(&error))
+        }
+        _ => Document::new(text, syntax)?.read(kind),
     }
-    Document::new(text, syntax)?.read(kind)
 }
 
 #[derive(Deserialize)]

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::error::{Cause, TAB};
 
-/// The keys with which kubectl and Helm start a message.
-const MESSAGE_KEYS: [&[u8]; 3] = [b"error", b"Error", b"Warning"];
+/// The keys with which kubectl, Helm and shells start a message.
+const MESSAGE_KEYS: [&[u8]; 6] = [b"error", b"Error", b"Warning", b"bash", b"sh", b"zsh"];
 
 /// Returns an error unless the unindented line can be part of a document.
 pub(super) fn check_line(line: &[u8]) -> Option<Cause> {

@@ -34,6 +34,9 @@ pub(super) fn changed_files(repository: &Path, base: &str) -> anyhow::Result<Vec
         .collect())
 }
 
+/// The tests of another package compile this file through `#[path]`.
+const SHARED_MODULE: &str = "webhook-server/src/tests/child.rs";
+
 /// Returns the names of the packages whose unit tests the files can affect.
 pub(super) fn affected_packages<'a>(
     packages: &'a [Package],
@@ -49,7 +52,7 @@ pub(super) fn affected_packages<'a>(
 
         // Any test can read a file that is not Rust code, such as a manifest, a fixture or the chart.
         let owner = match owner(packages, file) {
-            Some(owner) if has_extension(file, "rs") => owner,
+            Some(owner) if has_extension(file, "rs") && file != SHARED_MODULE => owner,
             _ => return packages.iter().map(|package| &*package.name).collect(),
         };
         if is_test(file) {

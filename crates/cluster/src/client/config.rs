@@ -118,13 +118,17 @@ impl ClientConfig {
         let mut proxy_url = None;
         if let Some(cluster) = cluster {
             cluster.server = cluster.server.as_deref().map(server_url);
-            proxy_url.clone_from(&cluster.proxy_url);
+            // kube would otherwise parse the proxy's URL or variable, and reject a password such as `pa^ss`.
+            proxy_url = cluster.proxy_url.replace("unused".to_owned());
         }
 
         kubeconfig.current_context = Some(context_name.clone());
         let mut kube = Config::try_from(kubeconfig)?;
-        // The URL can have a password, and `proxy.rs` selects the proxy.
         kube.proxy_url = None;
+        let plugin = kube.auth_info.exec.as_mut();
+        if let Some(cluster) = plugin.and_then(|plugin| plugin.cluster.as_mut()) {
+            cluster.proxy_url.clone_from(&proxy_url);
+        }
         if kube.default_namespace.is_empty() {
             "default".clone_into(&mut kube.default_namespace);
         }

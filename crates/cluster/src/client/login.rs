@@ -115,12 +115,13 @@ impl Login {
     }
 
     async fn renew(&mut self) -> Result<(), String> {
-        let current = self.config.with_current_login();
-        let config = current.unwrap_or_else(|| self.config.clone());
-
-        let kube = config.kube.clone();
+        let config = self.config.clone();
         let connect = Arc::clone(&self.connect);
-        let started = tokio::task::spawn_blocking(move || Session::start(kube, &*connect))
+        let start = move || {
+            let config = config.with_current_login().unwrap_or(config);
+            (Session::start(config.kube.clone(), &*connect), config)
+        };
+        let (started, config) = tokio::task::spawn_blocking(start)
             .await
             .map_err(|error| error.to_string())?;
 
@@ -147,9 +148,9 @@ impl Login {
         }
     }
 
-    /// Records the response to a request that was sent at `sent`.
-    fn record(&mut self, status: StatusCode, sent: Instant) {
-        if status != StatusCode::UNAUTHORIZED {
+    /// Records the result of a request that was sent at `sent`.
+    fn record(&mut self, is_rejected: bool, sent: Instant) {
+        if !is_rejected {
             self.pause = MIN_PAUSE;
         } else if self.attempt_after(sent).is_none() {
             self.delay_retry();
@@ -170,10 +171,15 @@ async fn send(
     drop(locked);
 
     let sent = Instant::now();
-    let response = FutureExt::boxed(transport.oneshot(request)).await?;
+    let result = FutureExt::boxed(transport.oneshot(request)).await;
+    let is_rejected = match &result {
+        Ok(response) => response.status() == StatusCode::UNAUTHORIZED,
+        // kube runs the command of an `auth-provider` during a request.
+        Err(error) => matches!(error.downcast_ref(), Some(ClientError::Credentials(_))),
+    };
     // A request that waits for a login has the lock, and this response must not wait for that.
     if let Ok(mut locked) = login.try_lock() {
-        locked.record(response.status(), sent);
+        locked.record(is_rejected, sent);
     }
-    Ok(response)
+    result
 }

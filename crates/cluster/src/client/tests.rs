@@ -28,7 +28,7 @@ async fn requests_use_the_proxy_url_and_its_credentials() {
         ("socks5://", Mock::socks_proxy(&server).await),
     ] {
         let mut cluster = server.cluster();
-        cluster["proxy-url"] = format!("{scheme}me:p%40ss@127.0.0.1:{}", proxy.port).into();
+        cluster["proxy-url"] = format!("{scheme}me:p%40s^s@127.0.0.1:{}", proxy.port).into();
         for client in clients(
             &config(&cluster, &json!({"token": "abc"})),
             &environment(&[("NO_PROXY", "*,")]),
@@ -36,7 +36,7 @@ async fn requests_use_the_proxy_url_and_its_credentials() {
             assert_eq!(send(&client, "GET").await.as_deref(), Ok("ok"), "{scheme}");
             assert_eq!(
                 proxy.take_log(),
-                [format!("127.0.0.1:{} me:p@ss", server.port)]
+                [format!("127.0.0.1:{} me:p@s^s", server.port)]
             );
             assert_eq!(server.take_log(), ["GET /version Bearer abc"]);
         }

@@ -410,6 +410,15 @@ fn aliases_and_merge_keys_are_expanded_without_changing_text() {
 }
 
 #[test]
+fn rare_yaml_is_read_as_kubectl_reads_it() {
+    let text = "apiVersion: v1\nkind: Pod\nmetadata: {&key name: a, labels: {\"<<\": *key}}\n\
+                x: &defaults {spec: {priority: 010}}\n<<: *defaults\n";
+    let (objects, _) = read_bytes("f", text.as_bytes()).unwrap();
+    assert_eq!(objects[0].metadata().label("<<"), Some("name"));
+    assert!(matches!(&objects[0], Object::Pod(pod) if pod.spec.priority == 8));
+}
+
+#[test]
 fn compact_list_can_exceed_the_limit_of_one_object() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "a".repeat(1 << 20)});
     let secrets = format!("{secret},").repeat(66);

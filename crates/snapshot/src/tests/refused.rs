@@ -34,6 +34,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ("$ kubectl get nodes -o yaml\n".into(), stray_line_error(1)),
         (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), stray_line_error(1)),
         (format!("{LIST}$ \n"), stray_line_error(7)),
+        (format!("{LIST}zsh: killed\n"), stray_line_error(7)),
         (
             format!("{LIST}Error from server (NotFound): nodepools not found\n"),
             stray_line_error(7),
@@ -122,6 +123,14 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         (
             format!("{LIST}  metadata:\n    name: b\nkind: List\n"),
             ", line 7: duplicate field, so a `---` or a `- ` may be missing; fix the input, or export it again".into(),
+        ),
+        (
+            format!("{LIST}  spec:\n    taints:\n    - key: a\n      key: b\nkind: List\n"),
+            ", line 10: duplicate field, so a `---` or a `- ` may be missing; fix the input, or export it again".into(),
+        ),
+        (
+            r#"{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.into(),
+            ", line 1: duplicate field `metadata`; fix the input, or export it again".into(),
         ),
         (
             r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 9}"#.into(),

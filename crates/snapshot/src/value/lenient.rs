@@ -82,8 +82,10 @@ impl<'a> Lenient<'a> {
 
     /// Converts a string of digits, or a number without a fraction. Rancher's support bundles write `1e+09`.
     fn to_integer(self) -> Option<i64> {
-        let text = self.value.as_str();
-        if let Some(integer) = text.and_then(|text| text.parse().ok()) {
+        let text = self.value.as_str().unwrap_or_default();
+        // `010` is octal in the YAML 1.1 that kubectl uses.
+        let radix = if text.starts_with('0') { 8 } else { 10 };
+        if let Ok(integer) = i64::from_str_radix(text, radix) {
             return Some(integer);
         }
         self.value

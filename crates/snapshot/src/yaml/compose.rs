@@ -12,15 +12,12 @@ use super::{syntax_error, too_deep};
 use crate::error::{Flaw, Malformed};
 use crate::limits::{MAX_DEPTH, MAX_OBJECT_BYTES, MAX_VALUES};
 
-/// The key whose maps provide defaults for the other keys.
-const MERGE_KEY: &str = "<<";
-
-/// What a top-level key means if it occurs twice.
+/// What a key of an object or of a list item means if it occurs twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RepeatedField {
     /// The last value applies, as for `kubectl apply`.
     Replaces,
-    /// Two objects were probably joined.
+    /// Two objects or items were probably joined.
     IsError,
 }
 
@@ -29,7 +26,7 @@ pub(crate) fn to_value(text: &str, repeated_field: RepeatedField) -> Result<Valu
     let mut composer = Composer::new(text, repeated_field);
     let value = match composer.start()? {
         Event::StreamEnd => Value::Null,
-        event => composer.value(event, 0)?,
+        event => composer.node(event, 0, repeated_field)?,
     };
     composer.finish()?;
     Ok(value)
@@ -47,6 +44,41 @@ pub(super) struct Composer<'a> {
     anchors: Option<HashMap<usize, (Value, Size)>>,
     /// The sum of all anchored values.
     anchored: Size,
+}
+
+pub(super) enum Key {
+    Name(String),
+    /// `<<`, whose maps provide defaults for the other keys.
+    Merge,
+}
+
+/// The entries of a map so far.
+pub(super) struct Entries {
+    own: Map<String, Value>,
+    /// In order of precedence.
+    defaults: Vec<Map<String, Value>>,
+    repeated_field: RepeatedField,
+}
+
+impl Entries {
+    pub(super) fn new(repeated_field: RepeatedField) -> Self {
+        Self {
+            own: Map::new(),
+            defaults: Vec::new(),
+            repeated_field,
+        }
+    }
+
+    fn rejects(&self, key: &str) -> bool {
+        self.repeated_field == RepeatedField::IsError && self.own.contains_key(key)
+    }
+
+    pub(super) fn into_map(mut self) -> Map<String, Value> {
+        for (key, value) in self.defaults.into_iter().flatten() {
+            self.own.entry(key).or_insert(value);
+        }
+        self.own
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -130,14 +162,19 @@ impl<'a> Composer<'a> {
         let outer = std::mem::take(&mut self.object);
         let item = match self.next_event()? {
             Event::SequenceEnd => None,
-            event => Some(self.value(event, 0)?),
+            event => Some(self.node(event, 0, self.repeated_field)?),
         };
         self.object = outer;
         Ok(item)
     }
 
-    /// Reads the value that starts with `event`.
-    pub(super) fn value(&mut self, event: Event<'a>, depth: usize) -> Result<Value, Malformed> {
+    /// Reads the value that starts with `event`. `repeated_field` applies to its own keys.
+    fn node(
+        &mut self,
+        event: Event<'a>,
+        depth: usize,
+        repeated_field: RepeatedField,
+    ) -> Result<Value, Malformed> {
         let before = self.object;
         let (value, anchor) = match event {
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
@@ -147,7 +184,7 @@ impl<'a> Composer<'a> {
             Event::Alias(anchor) => return self.expand(anchor, depth),
             _ if depth == MAX_DEPTH => return Err(too_deep(self.line)),
             Event::SequenceStart(_, anchor, _) => (self.list(depth)?, anchor),
-            Event::MappingStart(_, anchor, _) => (self.map(depth)?, anchor),
+            Event::MappingStart(_, anchor, _) => (self.map(depth, repeated_field)?, anchor),
             _ => return Err(self.flaw(Flaw::Alias)),
         };
 
@@ -186,55 +223,60 @@ impl<'a> Composer<'a> {
         loop {
             match self.next_event()? {
                 Event::SequenceEnd => return Ok(Value::Array(items)),
-                event => items.push(self.value(event, depth + 1)?),
+                event => items.push(self.node(event, depth + 1, self.repeated_field)?),
             }
         }
     }
 
-    fn map(&mut self, depth: usize) -> Result<Value, Malformed> {
-        let mut entries = Map::new();
-        let mut merged = Vec::new();
-        while let Some(key) = self.key()? {
-            if depth == 0 {
-                self.check_field(&entries, &key)?;
-            }
-
+    fn map(&mut self, depth: usize, repeated_field: RepeatedField) -> Result<Value, Malformed> {
+        let mut entries = Entries::new(repeated_field);
+        while let Some(key) = self.key(&entries)? {
             let event = self.next_event()?;
-            match self.value(event, depth + 1)? {
-                Value::Array(maps) if key == MERGE_KEY => merged.extend(maps),
-                map if key == MERGE_KEY => merged.push(map),
-                value => drop(entries.insert(key, value)),
-            }
+            self.add_entry(&mut entries, key, event, depth)?;
         }
+        Ok(Value::Object(entries.into_map()))
+    }
+
+    /// Returns the next key of a map, or `None` at its end.
+    pub(super) fn key(&mut self, entries: &Entries) -> Result<Option<Key>, Malformed> {
+        let event = self.next_event()?;
+        if matches!(event, Event::Scalar(_, _, 1.., _)) {
+            self.node(event.clone(), 0, RepeatedField::Replaces)?;
+        }
+
+        match event {
+            Event::MappingEnd => Ok(None),
+            Event::Scalar(key, ScalarStyle::Plain, ..) if key == "<<" => Ok(Some(Key::Merge)),
+            Event::Scalar(key, ..) if entries.rejects(&key) => {
+                Err(self.error("duplicate field, so a `---` or a `- ` may be missing"))
+            }
+            Event::Scalar(key, ..) => Ok(Some(Key::Name(key.into_owned()))),
+            _ => Err(self.error("a key is not a string, as in a template's `{{ … }}`")),
+        }
+    }
+
+    /// Reads the value of `key`, which starts with `event`, into the map at `depth`.
+    pub(super) fn add_entry(
+        &mut self,
+        entries: &mut Entries,
+        key: Key,
+        event: Event<'a>,
+        depth: usize,
+    ) -> Result<(), Malformed> {
+        let merged = match (key, self.node(event, depth + 1, RepeatedField::Replaces)?) {
+            (Key::Name(name), value) => {
+                entries.own.insert(name, value);
+                return Ok(());
+            }
+            (Key::Merge, Value::Array(maps)) => maps,
+            (Key::Merge, map) => vec![map],
+        };
 
         for map in merged {
             let Value::Object(defaults) = map else {
                 return Err(self.error("the value of `<<` is not a map"));
             };
-            for (key, value) in defaults {
-                entries.entry(key).or_insert(value);
-            }
-        }
-        Ok(Value::Object(entries))
-    }
-
-    /// Returns the next key of a map, or `None` at its end.
-    pub(super) fn key(&mut self) -> Result<Option<String>, Malformed> {
-        match self.next_event()? {
-            Event::MappingEnd => Ok(None),
-            Event::Scalar(key, ..) => Ok(Some(key.into_owned())),
-            _ => Err(self.error("a key is not a string, as in a template's `{{ … }}`")),
-        }
-    }
-
-    /// Applies [`RepeatedField`] to a top-level key.
-    pub(super) fn check_field(
-        &self,
-        fields: &Map<String, Value>,
-        key: &str,
-    ) -> Result<(), Malformed> {
-        if self.repeated_field == RepeatedField::IsError && fields.contains_key(key) {
-            return Err(self.error("duplicate field, so a `---` or a `- ` may be missing"));
+            entries.defaults.push(defaults);
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Converts an entire document to JSON, one list item at a time, and expands its aliases.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 use serde_saphyr::granit_parser::Event;
 
-use super::compose::{Composer, RepeatedField};
+use super::compose::{Composer, Entries, Key, RepeatedField};
 use crate::error::{Cause, LineError, Malformed};
 use crate::limits::MAX_EXPANDED_BYTES;
 
@@ -23,7 +23,7 @@ pub(crate) fn document(
 ) -> Result<Rest, LineError> {
     let in_file = |error: Malformed| error.into_line_error(first_line);
     let mut composer = Composer::new(text, repeated_field).with_aliases();
-    let mut fields = Map::new();
+    let mut entries = Entries::new(repeated_field);
     let mut has_items = false;
 
     match composer.start().map_err(in_file)? {
@@ -32,14 +32,16 @@ pub(crate) fn document(
             items(&mut composer, first_line, on_item)?;
         }
         Event::MappingStart(..) => {
-            while let Some(key) = composer.key().map_err(in_file)? {
+            while let Some(key) = composer.key(&entries).map_err(in_file)? {
                 let event = composer.next_event().map_err(in_file)?;
-                if key == "items" && matches!(event, Event::SequenceStart(..)) {
+                let is_items = matches!(&key, Key::Name(name) if name == "items");
+                if is_items && matches!(event, Event::SequenceStart(..)) {
                     has_items = true;
                     items(&mut composer, first_line, on_item)?;
                 } else {
-                    composer.check_field(&fields, &key).map_err(in_file)?;
-                    fields.insert(key, composer.value(event, 1).map_err(in_file)?);
+                    composer
+                        .add_entry(&mut entries, key, event, 0)
+                        .map_err(in_file)?;
                 }
             }
         }
@@ -47,6 +49,7 @@ pub(crate) fn document(
     }
     composer.finish().map_err(in_file)?;
 
+    let mut fields = entries.into_map();
     match fields.remove("items") {
         None => {}
         Some(Value::Null) => has_items = true,

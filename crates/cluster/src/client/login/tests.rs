@@ -1,4 +1,4 @@
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64::prelude::{BASE64_URL_SAFE, Engine as _};
 use belay_testing::TempDir;
 use serde_json::json;
 
@@ -60,7 +60,7 @@ async fn expired_id_token_is_an_error_that_leaves_the_kubeconfig_unchanged() {
     let server = Mock::api_server().await;
     let now = Clock::wall().as_second();
     for (expiry, is_valid) in [(now + 3600, true), (now - 1, false)] {
-        let claims = BASE64_URL_SAFE_NO_PAD.encode(json!({"exp": expiry}).to_string());
+        let claims = BASE64_URL_SAFE.encode(json!({"exp": expiry, "sub": "a"}).to_string());
         let token = format!("header.{claims}.planted");
         let settings = json!({"id-token": token, "refresh-token": "planted"});
         let user = json!({"auth-provider": {"name": "oidc", "config": settings}});
