@@ -43,8 +43,7 @@ pub(crate) async fn run(
         cost_model,
         Handle::current(),
         None,
-    )
-    .await?;
+    )?;
     let admin_listener = bind_admin_listener(&options).await?;
 
     let leadership = Arc::new(Leadership::default());

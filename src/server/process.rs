@@ -101,7 +101,7 @@ impl Process {
     /// Creates the client, and starts the signal handlers, the configuration reload and the watches that fill `index`
     /// and the other caches. Supervised tasks run on `background`. If `lists` is set, re-lists run there, except those
     /// of discovered kinds.
-    pub(super) async fn start(
+    pub(super) fn start(
         options: &Options,
         startup: StartupConfig,
         index: Index,

@@ -91,8 +91,7 @@ async fn serve(
     let mut startup = StartupConfig::load(options)?;
     let index = Index::new(std::mem::take(&mut startup.rules));
     let cost_model = startup.cost_model().map(Cluster::only_ranks);
-    let mut process =
-        Process::start(options, startup, index, cost_model, background, Some(lists)).await?;
+    let mut process = Process::start(options, startup, index, cost_model, background, Some(lists))?;
     if process.config.eviction_hold.enabled {
         let services = watch_services(&process.watches, &process.index);
         process.health.push(services);

@@ -111,7 +111,7 @@ fn parse(name: &str, text: &str) -> Result<Vec<InstanceType>, LineError> {
     let first = text
         .split(['\n', '\r'])
         .map(str::trim)
-        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .find(|line| !line.is_empty() && !line.starts_with(['#', '`']))
         .ok_or(Cause::Empty)?;
     if first.starts_with(['[', '{', '-']) {
         return structured::parse(text);

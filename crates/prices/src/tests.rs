@@ -348,6 +348,7 @@ fn errors_give_line_cause_and_example() {
             "line 1: cannot tell the instance type column and the price column in \"type, vcpu\"",
         ),
         ("m5.large,2,0.096", "line 1: cannot tell"),
+        ("```yaml\nm5.large: 0.096\n```", "line 1: invalid YAML"),
         (
             "a: 1\nm5.large: cheap",
             "line 2: instance type \"m5.large\" has the price \"cheap\"",

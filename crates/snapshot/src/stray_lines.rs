@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::error::{Cause, TAB};
+use super::yaml::whitespace_problem;
 
 /// The keys with which kubectl, Helm and shells start a message.
 const MESSAGE_KEYS: [&[u8]; 6] = [b"error", b"Error", b"Warning", b"bash", b"sh", b"zsh"];
@@ -25,7 +26,14 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
 
     let is_entry = line.ends_with(b":") || memchr::memmem::find(line, b": ").is_some();
     let key = line.split(|byte| *byte == b':').next().unwrap_or_default();
-    (!is_entry || is_message(key.trim_ascii_end())).then_some(Cause::StrayLine)
+    if is_entry && !is_message(key.trim_ascii_end()) {
+        return None;
+    }
+
+    let problem = whitespace_problem(&String::from_utf8_lossy(line));
+    Some(problem.map_or(Cause::StrayLine, |problem| {
+        Cause::Malformed(problem.to_owned())
+    }))
 }
 
 /// Returns whether the key starts a message. Many messages are valid YAML, so the parser would not report that an export

@@ -66,9 +66,14 @@ fn too_deep(line: u64) -> Malformed {
 
 /// Returns the parser's message, unless [invisible whitespace](whitespace_error) explains the error.
 fn syntax_error(text: &str, line: u64, message: &str) -> Malformed {
-    let first_line = message.lines().next().unwrap_or_default();
-    whitespace_error(text, line)
-        .unwrap_or_else(|| Malformed::new(line, without_location(first_line)))
+    let mut message = without_location(message.lines().next().unwrap_or_default()).to_owned();
+    // The most frequent mistakes in handwritten files.
+    if message.starts_with("mapping values are not allowed") {
+        message.push_str(" (check the indentation, or quote a value with `: `)");
+    } else if message.contains("unknown escape") {
+        message.push_str(" (use single quotes)");
+    }
+    whitespace_error(text, line).unwrap_or_else(|| Malformed::new(line, &message))
 }
 
 /// Returns an error if wrong whitespace explains the failure. A value of the wrong type is reported at its key, so the
@@ -90,7 +95,7 @@ pub(crate) fn whitespace_error(text: &str, line: u64) -> Option<Malformed> {
 }
 
 /// Returns a message if the line has a no-break space or is indented with a tab.
-fn whitespace_problem(line: &str) -> Option<&'static str> {
+pub(crate) fn whitespace_problem(line: &str) -> Option<&'static str> {
     let indent = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
         Some("found a no-break space (U+00A0) instead of a space, possibly copied from a web page")

@@ -100,8 +100,15 @@ fn invalid_input_is_rejected_with_line_and_fix() {
                 .into(),
         ),
         (
+            LIST.replacen(": ", ":\u{a0}", 1),
+            ", line 1: found a no-break space (U+00A0) instead of a space, possibly copied from a web page; fix the \
+             input, or export it again"
+                .into(),
+        ),
+        (
             LIST.replace("name: a", "name: a\n     uid: a") + "kind: List\n",
-            ", line 7: mapping values are not allowed in this context; fix the input, or export it again".into(),
+            ", line 7: mapping values are not allowed in this context (check the indentation, or quote a value with `: `); fix the \
+             input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "name: a\n    labels: a") + "kind: List\n",

@@ -282,7 +282,7 @@ impl World {
                 );
             }
             Action::CreateHold { spec, .. } => {
-                self.cluster.create_hold(None, spec, after(self.time))
+                self.cluster.create_hold(None, spec, after(self.time));
             }
             Action::Surge {
                 scaler_kind,
