@@ -204,15 +204,9 @@ fn modules_of_every_crate_form_layers() {
 
 #[test]
 fn sibling_modules_form_layers() {
-    let crates_with_cycles =
-        ["crates/decide", "crates/devices", "crates/objects"].map(|path| repository().join(path));
     for directory in product_crates() {
-        if !crates_with_cycles.contains(&directory) {
-            assert_siblings_form_layers(&directory.join("src"), Path::new(""));
-        }
+        assert_siblings_form_layers(&directory.join("src"), Path::new(""));
     }
-
-    assert_siblings_form_layers(&repository().join("crates/decide/src"), Path::new("busy"));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod drain;
 mod execution;
 mod node_claim;
 mod pacing;
+mod pod;
 mod replaced;
 mod rotation;
 mod steering;
@@ -24,11 +25,14 @@ mod view;
 pub use action::Action;
 pub use begin::{NewCommand, begin};
 pub use drain::Drain;
-pub use execution::{Execution, PodMove, Reason, Replacement, Source, Step, Withdrawal};
-pub use node_claim::{NodeClaimRequirements, added_do_not_disrupt, node_claim};
+pub use execution::{
+    Execution, NodeClaimRequirements, PodMove, Reason, Replacement, Source, Step, Withdrawal,
+};
+pub use node_claim::{added_do_not_disrupt, node_claim};
 pub use pacing::Pacing;
+pub use pod::PodView;
 pub use replaced::{Evicted, Shortfall};
 pub use rotation::PoolRotation;
 pub use steering::SteeredWorkloads;
 pub use step::{Input, Next, Validated, ValidationRequest, ValidationResult, next};
-pub use view::{Clearance, NodeClaimView, NodeView, ObservedState, PodView};
+pub use view::{Clearance, NodeClaimView, NodeView, ObservedState};

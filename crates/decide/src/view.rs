@@ -122,6 +122,21 @@ impl PodView {
         )
     }
 
+    /// Returns whether `belay drain` detached the pod. Only that command and `belay cleanup` return it.
+    pub fn is_drained(&self) -> bool {
+        matches!(self.hold_mark, Some(HoldMark::Drained { .. }))
+    }
+
+    /// Returns when Belay's lease in `karpenter.sh/do-not-disrupt` expires, or `None` if no lease is running.
+    pub(crate) fn running_lease_end(&self, now: Timestamp) -> Option<Timestamp> {
+        self.do_not_disrupt?.lease_end().filter(|end| now < *end)
+    }
+
+    /// Returns when a user's or a busy rule's value of that annotation expires, or `None` if no such value is active.
+    pub(crate) fn active_other_end(&self, now: Timestamp) -> Option<Timestamp> {
+        self.do_not_disrupt?.other_end().filter(|end| now < *end)
+    }
+
     /// Returns a reference to the pod for use in a write. Only the UID is a precondition.
     pub fn object(&self) -> ObjectRef {
         ObjectRef {
@@ -378,6 +393,16 @@ impl Strategy {
 }
 
 impl DeploymentView {
+    /// Returns a reference to the workload, with the preconditions for a write.
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef {
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+            uid: self.uid.clone(),
+            resource_version: self.resource_version.clone(),
+        }
+    }
+
     /// Returns [`Self::pod_labels`] in the form that a selector matches.
     pub fn pod_label_map(&self) -> BTreeMap<String, String> {
         let labels = self.pod_labels.iter();

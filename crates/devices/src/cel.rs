@@ -4,6 +4,8 @@
 //! cluster user can write a selector. This module therefore evaluates the syntax tree itself and counts the steps.
 //! Unlike the API server, it does not check types in advance, so a type error occurs during evaluation.
 
+mod budget;
+mod call;
 mod evaluate;
 mod functions;
 pub(super) mod kinds;
@@ -19,10 +21,11 @@ use std::sync::Arc;
 use cel::ParseErrors;
 use cel::parser::Parser;
 
-use self::evaluate::{Evaluation, MAX_COST};
-use self::kinds::{Kind, Table};
+use self::budget::MAX_COST;
+use self::evaluate::Evaluation;
+use self::kinds::Kind;
 use self::tree::{MAX_DEPTH, Node};
-pub(super) use self::value::Value;
+pub(super) use self::value::{Table, Value};
 
 /// The maximum expression length in bytes (`CELSelectorExpressionMaxLength` in the API).
 const MAX_LENGTH: usize = 10 * 1024;

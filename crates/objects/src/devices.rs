@@ -2,7 +2,6 @@
 
 mod claim;
 mod class;
-mod device_list;
 mod interner;
 mod shared;
 mod slice;

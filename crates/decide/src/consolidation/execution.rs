@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use belay_core::wording::{abbreviated_list, plural};
 use jiff::Timestamp;
+use serde_json::Value as Json;
 
-use super::{NodeClaimRequirements, PodView};
+use super::PodView;
 
 /// A command in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +81,17 @@ pub struct Replacement {
     /// What the optimizer requires of the node, until the NodeClaim is created. If this is `None`, the validation
     /// computes the requirements.
     pub requirements: Option<NodeClaimRequirements>,
+}
+
+/// What the plan adds to the NodePool's template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeClaimRequirements {
+    /// `spec.requirements`.
+    pub requirements: Json,
+    /// `spec.resources.requests`.
+    pub requests: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The planned destination of a pod.

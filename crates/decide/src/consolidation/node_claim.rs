@@ -1,15 +1,13 @@
 //! Builds the replacement NodeClaim from a NodePool, as Karpenter does
 //! (`pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`, `ToNodeClaim`).
 
-use std::collections::BTreeMap;
-
 use belay_core::api_versions::KARPENTER_V1;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
 use belay_core::node_pool;
 use serde_json::{Map, Value as Json, json};
 
-use super::{Reason, Withdrawal};
+use super::{NodeClaimRequirements, Reason, Withdrawal};
 
 /// The value of [`REPLACEMENT`] if Belay added `karpenter.sh/do-not-disrupt`, rather than the NodePool's template.
 const WITH_ANNOTATION: &str = "do-not-disrupt";
@@ -28,17 +26,6 @@ const AUTO_MODE: &str = "eks.amazonaws.com";
 const GRACE_PERIOD: &str = "terminationGracePeriod";
 
 type Object = Map<String, Json>;
-
-/// What the plan adds to the NodePool's template.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeClaimRequirements {
-    /// `spec.requirements`.
-    pub requirements: Json,
-    /// `spec.resources.requests`.
-    pub requests: BTreeMap<String, String>,
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
-}
 
 /// Returns whether this [`REPLACEMENT`] value means that `karpenter.sh/do-not-disrupt` must be removed with the label.
 pub fn added_do_not_disrupt(value: &str) -> bool {

@@ -24,6 +24,7 @@ use serde_json::Value as Json;
 
 use super::action::regarding;
 use super::undo::{clear_nominations, leftovers, undo};
+use super::view::DRAIN_TIMEOUT;
 use super::{
     Action, Clearance, Execution, NodeClaimView, NodeView, ObservedState, PodMove, Reason,
     Replacement, Source, Step, Withdrawal,
@@ -51,9 +52,6 @@ const PLACEMENT_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 
 /// A pause is short, because the nodes receive no traffic from load balancers in the meantime.
 const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(1);
-
-/// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
-pub(super) const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 const MODE_CHANGED: &str = "consolidation.mode is no longer Execute, or belay cleanup was run";
 

@@ -2,8 +2,11 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Execution, Source, Withdrawal};
+use super::{Execution, PodView, Source, Withdrawal};
 use crate::view::ObjectRef;
+
+/// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
+pub(super) const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 /// The record, and the nodes and NodeClaims that it lists or that have Belay's taint or label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,37 +37,6 @@ pub enum Clearance {
     /// The command must wait, for example because other nodes use the disruption budget.
     Paused(String),
     Revoked(Withdrawal),
-}
-
-/// A Pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub struct PodView {
-    pub object: ObjectRef,
-    /// `KIND/NAME` of the controller that replaces the pod. All revisions of a Deployment have the same value. Empty
-    /// if no controller is assumed to recreate the pod.
-    pub workload: String,
-    /// Whether it is safe to deny the pod's binding and to nominate a node.
-    pub is_steerable: bool,
-    /// `spec.nodeName`.
-    pub node: String,
-    /// `status.nominatedNodeName`.
-    pub nominated_node: String,
-    pub created: Timestamp,
-    pub is_terminating: bool,
-    /// Whether the pod has one of the two `system-*-critical` priority classes.
-    pub is_critical: bool,
-    /// Whether kube-scheduler found no node for the pod.
-    pub is_unschedulable: bool,
-    /// Whether `karpenter.sh/do-not-disrupt` protects the pod, which it does not once the pod terminates.
-    pub do_not_disrupt: bool,
-}
-
-impl PodView {
-    /// The API server's clock can be ahead, which must not extend a limit indefinitely.
-    pub(super) fn is_younger_than(&self, age: SignedDuration, now: Timestamp) -> bool {
-        now.duration_since(self.created).abs() < age
-    }
 }
 
 /// A Node.
@@ -108,7 +80,7 @@ impl ObservedState {
         let Some(execution) = &self.execution else {
             return false;
         };
-        let is_waiting = now.duration_since(execution.since) <= super::step::DRAIN_TIMEOUT;
+        let is_waiting = now.duration_since(execution.since) <= DRAIN_TIMEOUT;
         is_waiting
             && execution
                 .sources

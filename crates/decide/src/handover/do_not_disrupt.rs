@@ -16,7 +16,6 @@ use std::borrow::Cow;
 use belay_core::duration::saturating_seconds;
 use jiff::Timestamp;
 
-use super::marks::is_drained;
 use super::plan::{Input, Plan};
 use super::scale;
 use super::situation::Workload;
@@ -39,16 +38,6 @@ const RENEW_SECONDS: i64 = 30;
 /// down, the pod loses this much of its grace period.
 const EVICTION_SECONDS: i64 = 5;
 
-/// Returns when the pod's lease expires, or `None` if no lease is running.
-pub(super) fn running_lease_end(pod: &PodView, now: Timestamp) -> Option<Timestamp> {
-    pod.do_not_disrupt?.lease_end().filter(|end| now < *end)
-}
-
-/// Returns when the value of a user or a busy rule expires, or `None` if no such value is active.
-pub(super) fn active_other_end(pod: &PodView, now: Timestamp) -> Option<Timestamp> {
-    pod.do_not_disrupt?.other_end().filter(|end| now < *end)
-}
-
 /// Treats Karpenter as having requested the evictions from a node that has a deadline, except those that another value of
 /// the annotation prevents. Karpenter is terminating that node, so a pod needs a lease even before its turn comes. The
 /// lease then prevents the real request.
@@ -66,7 +55,7 @@ pub(super) fn assume_requests(
             && workload.node_deadline(&hold.spec.victim_node).is_some();
         let awaits_request = is_unrequested(hold)
             && !hold.status.phase.is_released()
-            && victim.is_some_and(|victim| active_other_end(victim, input.now).is_none());
+            && victim.is_some_and(|victim| victim.active_other_end(input.now).is_none());
         if is_terminated_by_karpenter && awaits_request {
             hold.to_mut().status.last_requested_at = Some(input.now);
         }
@@ -83,7 +72,8 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut P
     let mut surplus = surplus_pods(input, workload, plan);
 
     for (hold, victim) in input.holds.iter().copied() {
-        let Some(victim) = victim.filter(|victim| victim.is_active() && !is_drained(victim)) else {
+        let Some(victim) = victim.filter(|victim| victim.is_active() && !victim.is_drained())
+        else {
             continue;
         };
         let Some(mark) = victim.do_not_disrupt else {
@@ -91,7 +81,7 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut P
         };
 
         let is_released = plan.status_of(hold).phase.is_released();
-        let running_lease = running_lease_end(victim, input.now);
+        let running_lease = victim.running_lease_end(input.now);
         let awaits_eviction = if is_released {
             running_lease.is_some()
         } else {
@@ -170,7 +160,7 @@ fn renew(
     plan: &mut Plan,
 ) {
     // Belay replaces the value of a user or a busy rule only if Karpenter ignores it.
-    if let Some(end) = active_other_end(victim, input.now) {
+    if let Some(end) = victim.active_other_end(input.now) {
         plan.wake(end);
         return;
     }

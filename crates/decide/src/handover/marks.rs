@@ -51,7 +51,7 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
     let mut without_drained = input.clone();
     without_drained
         .holds
-        .retain(|(_, victim)| !victim.is_some_and(is_drained));
+        .retain(|(_, victim)| !victim.is_some_and(PodView::is_drained));
     finish_released(&without_drained, plan);
 
     for (hold, victim) in input.holds.iter().copied() {
@@ -278,16 +278,16 @@ impl ReleasedPod<'_> {
     }
 
     fn has_lease(&self) -> bool {
-        do_not_disrupt::running_lease_end(self.pod, self.now).is_some()
+        self.pod.running_lease_end(self.now).is_some()
     }
 
     /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting, or that only the node's
     /// deadline would cause.
     fn is_protected_from_karpenter(&self) -> bool {
         let is_early = is_unrequested(self.hold) && self.has_node_deadline();
-        do_not_disrupt::active_other_end(self.pod, self.now).is_some()
+        self.pod.active_other_end(self.now).is_some()
             && (self.is_drained_by_karpenter() || is_early)
-            && !is_drained(self.pod)
+            && !self.pod.is_drained()
     }
 
     fn eviction(&self) -> Action {
@@ -296,11 +296,6 @@ impl ReleasedPod<'_> {
             grace_period_seconds: self.hold.spec.grace_period_seconds,
         }
     }
-}
-
-/// Returns whether `belay drain` detached the pod. Only that command and `belay cleanup` return it.
-pub fn is_drained(pod: &PodView) -> bool {
-    matches!(pod.hold_mark, Some(HoldMark::Drained { .. }))
 }
 
 /// Returns whether a pod should have been evicted or returned by now. It can remain until its node's deadline.

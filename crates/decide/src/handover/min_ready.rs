@@ -12,7 +12,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Workload;
 use super::plan::{Input, Plan};
-use super::scale::workload_object_ref;
 use crate::action::Action;
 use crate::view::hold::HoldView;
 use crate::view::{DeploymentView, Strategy};
@@ -96,7 +95,7 @@ pub(super) fn restore(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Pla
         .any(|hold| has_time_to_wait(hold, input.now, plan));
     if !needs_delay && !plan.writes_workload() {
         plan.add(vec![Action::RestoreMinReady {
-            deployment: workload_object_ref(deployment),
+            deployment: deployment.object(),
             seconds: restored(deployment.min_ready_seconds, label),
             field_manager: None,
         }]);

@@ -20,7 +20,6 @@ use std::ops::ControlFlow;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::do_not_disrupt::active_other_end;
 use super::plan::{Input, Plan};
 use super::progress::later;
 use super::{Situation, Workload, default_policy, situation};
@@ -93,7 +92,7 @@ pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
 /// Returns whether only a node's deadline starts the handover, and the method must not remove the pod because of its
 /// `do-not-disrupt`. Only Detach leaves the removal to Karpenter.
 pub(super) fn requires_detach(settings: &Settings, pod: &PodView, now: Timestamp) -> bool {
-    settings.trigger != Trigger::OnNodeRemoval && active_other_end(pod, now).is_some()
+    settings.trigger != Trigger::OnNodeRemoval && pod.active_other_end(now).is_some()
 }
 
 /// Creates holds for the pods that need a handover, once their node's removal signal is stable or sets a deadline.

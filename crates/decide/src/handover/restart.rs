@@ -30,7 +30,6 @@ use super::hold_status::{
 };
 use super::last_pod;
 use super::plan::{Input, Plan};
-use super::scale::workload_object_ref;
 use super::situation::Replacement;
 use super::{Situation, Workload, deadlines, min_ready, outlook, proactive, revisions, situation};
 use crate::action::Action;
@@ -349,7 +348,7 @@ fn restart(
     }];
     steps.extend(held_event(deployment, hold));
     steps.push(Action::PatchTemplate {
-        deployment: workload_object_ref(deployment),
+        deployment: deployment.object(),
         slot: Some(record.to.clone()),
         records: handover::with_record(&deployment.records, record),
         raise_min_ready_from: min_ready::to_raise(deployment),

@@ -12,7 +12,6 @@
 use super::Workload;
 use super::hold_status::{event, is_drain_over, with_remark};
 use super::plan::{Input, Plan};
-use super::scale::workload_object_ref;
 use super::situation::{self, Replacement};
 use crate::action::Action;
 use crate::view::handover::HandoverRecord;
@@ -70,7 +69,7 @@ pub(super) fn roll_back(
             status,
         },
         Action::PatchTemplate {
-            deployment: workload_object_ref(deployment),
+            deployment: deployment.object(),
             slot: record.from.clone(),
             records,
             raise_min_ready_from: None,

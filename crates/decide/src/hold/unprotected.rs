@@ -18,7 +18,6 @@ use super::{Facts, Request, Rules, decide};
 use crate::action::{Event, Reference};
 use crate::answer::{Allowed, Answer};
 use crate::drain::Moment;
-use crate::handover::marks::is_drained;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
 
@@ -76,7 +75,7 @@ pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timest
     let Some(workload) = facts.workload else {
         return Verdict::NotReported;
     };
-    if is_drained(pod) {
+    if pod.is_drained() {
         return Verdict::NotReported;
     }
     let Some((outcome, cause)) = cause_of_removal(removal, hold, facts, rules) else {

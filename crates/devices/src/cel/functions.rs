@@ -9,18 +9,10 @@ use std::sync::Arc;
 use belay_objects::Quantity;
 use semver::Version;
 
-use super::evaluate::Budget;
+use super::budget::Budget;
+use super::call::{Apply, Function};
 use super::value::Outcome;
 use super::{Failure, Value, lists, texts};
-
-/// A function implementation, called with its name and arguments. One pass over the arguments is already charged.
-pub(super) type Apply = fn(&'static str, &[Value], &mut Budget) -> Outcome;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Function {
-    pub(super) name: &'static str,
-    pub(super) apply: Apply,
-}
 
 /// Each implementation, with the names of the functions that it handles.
 const LIBRARIES: [(Apply, &[&str]); 8] = [

@@ -6,14 +6,7 @@ use std::sync::Arc;
 
 use belay_objects::{Device, DeviceAttribute, Quantity};
 
-use super::value::Value;
-
-/// A device's `attributes` or `capacity` map.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Table {
-    Attributes,
-    Capacity,
-}
+use super::value::{Table, Value};
 
 /// An attribute or a capacity, with its value.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::Value::{self, Bool, Int, List, Text};
-use super::evaluate::Budget;
+use super::budget::Budget;
 use super::value::Outcome;
 use super::{Failure, operators, texts};
 

@@ -2,8 +2,8 @@
 
 use cel::common::ast::operators as parsed;
 
-use super::evaluate::Budget;
-use super::functions::{Apply, Function};
+use super::budget::Budget;
+use super::call::{Apply, Function};
 use super::value::Outcome;
 use super::{Failure, Value};
 

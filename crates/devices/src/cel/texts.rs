@@ -7,7 +7,7 @@ use regex::{Regex, RegexBuilder};
 
 use super::Failure;
 use super::Value::{self, Bool, Int, List, Text};
-use super::evaluate::Budget;
+use super::budget::Budget;
 use super::value::Outcome;
 
 /// The maximum size of a compiled regular expression in bytes. This fits the 1,000 repetitions that Go allows.

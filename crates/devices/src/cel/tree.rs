@@ -7,7 +7,8 @@ use cel::common::ast::{
     SelectExpr, operators as parsed,
 };
 
-use super::functions::{self, Function};
+use super::call::Function;
+use super::functions;
 use super::{Value, operators, texts};
 
 /// The maximum nesting depth, which bounds stack use during evaluation. The parser balances chains of `&&` and `||`, so

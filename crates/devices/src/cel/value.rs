@@ -8,10 +8,16 @@ use regex::Regex;
 use semver::Version;
 
 use super::Failure;
-use super::evaluate::Budget;
-use super::kinds::Table;
+use super::budget::Budget;
 
 pub(super) type Outcome = Result<Value, Failure>;
+
+/// A device's `attributes` or `capacity` map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum Table {
+    Attributes,
+    Capacity,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Value {

@@ -7,7 +7,8 @@ use belay_objects::Quantity;
 
 use super::{Choice, WaivedConstraints};
 use crate::allocation::AllocationEntry;
-use crate::cel::kinds::{Field, Member, Table};
+use crate::cel::Table;
+use crate::cel::kinds::{Field, Member};
 use crate::claim::{Alternative, Constraint};
 use crate::query::AllocationQuery;
 use crate::usage::{amounts, capacity_obstacle, to_milli_i128};

@@ -1,10 +1,12 @@
 //! ResourceSlices: the devices that drivers publish.
 
+pub(super) mod device_list;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::device_list::of_any_version;
+use self::device_list::of_any_version;
 use super::{SharedMap, SharedVec};
 use crate::quantity::Quantity;
 use crate::{Meta, NodeSelector, is_default, or_default};

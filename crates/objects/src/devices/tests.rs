@@ -53,7 +53,7 @@ fn device_fields_are_read_in_any_order_and_may_be_null() {
 fn slice_with_too_many_devices_is_rejected() {
     let text = format!(
         r#"{{"driver": "d", "devices": [{}{{}}]}}"#,
-        "{},".repeat(device_list::MAX_SLICE_DEVICES)
+        "{},".repeat(slice::device_list::MAX_SLICE_DEVICES)
     );
     let error = serde_json::from_str::<ResourceSliceSpec>(&text)
         .unwrap_err()

@@ -49,7 +49,7 @@ impl Index {
         state
             .marked_pods()
             .filter(|(pod, hold)| *pod.namespace == *namespace && hold.is_none())
-            .filter(|(pod, _)| !pod.terminating && !marks::is_drained(pod))
+            .filter(|(pod, _)| !pod.terminating && !pod.is_drained())
             .map(|(pod, _)| pod.object())
             .collect()
     }

@@ -54,7 +54,7 @@ pub(super) fn end_surge(
     if is_own_autoscaler_surge && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
-            deployment: super::workload_object_ref(deployment),
+            deployment: deployment.object(),
             replicas: record.base,
             field_manager: None,
         });
@@ -159,7 +159,7 @@ pub(in crate::handover) fn sync_surge_copy(workload: &Workload<'_>, plan: &mut P
     if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
         plan.add(vec![Action::CopySurge {
             kind: deployment.kind,
-            workload: super::workload_object_ref(deployment),
+            workload: deployment.object(),
             record: record.cloned(),
         }]);
     }

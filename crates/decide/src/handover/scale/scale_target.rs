@@ -17,16 +17,6 @@ pub(super) struct ScaleTarget<'a> {
     pub(super) record: Option<&'a SurgeRecord>,
 }
 
-/// Returns a reference to the workload, with the preconditions for a write.
-pub(in crate::handover) fn workload_object_ref(deployment: &DeploymentView) -> ObjectRef {
-    ObjectRef {
-        namespace: deployment.namespace.clone(),
-        name: deployment.name.clone(),
-        uid: deployment.uid.clone(),
-        resource_version: deployment.resource_version.clone(),
-    }
-}
-
 /// Returns a value of the scaled field, for messages.
 pub(super) fn describe_number(number: Option<i32>) -> String {
     number.map_or_else(|| "its default".to_owned(), |number| number.to_string())
@@ -43,7 +33,7 @@ impl<'a> ScaleTarget<'a> {
 
         Self {
             scaler_kind: deployment.kind.scaler_kind(),
-            object: workload_object_ref(deployment),
+            object: deployment.object(),
             number: Some(deployment.replicas),
             maximum: i32::MAX,
             record: inherited.or(deployment.surge.as_ref()),

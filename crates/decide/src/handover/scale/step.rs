@@ -15,7 +15,7 @@ use super::capacity::Capacity;
 use super::ending::{end_surge, event, forget_surge, refers_to_surge};
 use super::holds::{self, HeldPods, OpenHold};
 use super::scale_target::ScaleTarget;
-use super::{victim_costs, workload_object_ref};
+use super::victim_costs;
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::awaited::{Awaited, check_rolled_out};
@@ -440,7 +440,7 @@ impl ScaleReconciler<'_> {
         if scale_down_by > 0 {
             steps.push(Action::Scale {
                 kind: deployment.kind,
-                deployment: workload_object_ref(deployment),
+                deployment: deployment.object(),
                 replicas,
                 field_manager: None,
             });

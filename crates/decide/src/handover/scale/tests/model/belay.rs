@@ -325,7 +325,7 @@ impl World {
                 ..
             } => {
                 let target = &mut self.cluster.deployment;
-                if crate::handover::scale::workload_object_ref(target) != deployment {
+                if target.object() != deployment {
                     return false;
                 }
                 assert!(
@@ -339,7 +339,7 @@ impl World {
             } => {
                 let version = self.cluster.next().to_string();
                 let target = &mut self.cluster.deployment;
-                if crate::handover::scale::workload_object_ref(target) != workload {
+                if target.object() != workload {
                     return false;
                 }
                 (target.autoscaler_surge, target.resource_version) = (record, version);
@@ -378,10 +378,7 @@ impl World {
     ) -> bool {
         let (kind, current) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-            None => (
-                ScalerKind::Deployment,
-                crate::handover::scale::workload_object_ref(&self.cluster.deployment),
-            ),
+            None => (ScalerKind::Deployment, self.cluster.deployment.object()),
         };
         assert_eq!(kind, scaler_kind);
         current == *object

@@ -14,7 +14,7 @@ use crate::or_default;
 
 /// The maximum number of devices in one slice, which keeps a single object from exhausting memory. The API allows 128
 /// (`k8s.io/api/resource/v1/types.go`, `ResourceSliceMaxDevices`).
-pub(super) const MAX_SLICE_DEVICES: usize = 100_000;
+pub(in crate::devices) const MAX_SLICE_DEVICES: usize = 100_000;
 
 /// Deserializes `spec.devices`.
 pub(super) fn of_any_version<'de, D: Deserializer<'de>>(
