@@ -11,6 +11,7 @@ mod deadlines;
 pub mod default_policy;
 pub mod detach;
 pub mod do_not_disrupt;
+pub mod drain_command;
 mod held;
 mod hold_status;
 pub mod last_pod;
@@ -27,7 +28,6 @@ mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;
-pub mod standalone;
 pub(crate) mod startup;
 pub mod step;
 #[cfg(test)]

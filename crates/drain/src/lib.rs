@@ -1,6 +1,6 @@
 //! `belay drain`: drains nodes, and hands pods over with the user's own credentials.
 //!
-//! [`belay_decide::order`] decides when each node starts and each pod leaves, and [`belay_decide::handover::standalone`]
+//! [`belay_decide::order`] decides when each node starts and each pod leaves, and [`belay_decide::handover::drain_command`]
 //! decides the steps of a handover. The pure `machine` steers a run with them, and the loop in `run` performs
 //! its actions.
 

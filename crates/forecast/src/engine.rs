@@ -10,14 +10,14 @@ use belay_simulate::Builder;
 use belay_simulate::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;
 
-use crate::changes::{self, Trial};
 use crate::estimates::{Exits, Timing};
 use crate::facts::{ControlPlane, Facts};
+use crate::fixes::{self, Trial};
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
-use crate::{dependents, estimates, fixes, gaps, harm, node_order};
+use crate::{advice, dependents, estimates, gaps, harm, node_order};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -31,9 +31,9 @@ pub fn forecast(
     query: &Query,
 ) -> Result<Forecast, NotFound> {
     let drain = query.as_drain();
-    let standalone = drain.filter(|drain| drain.client.strategy.is_standalone);
-    let progress = standalone.and_then(|drain| drain.progress.as_ref());
-    facts.is_standalone = standalone.is_some();
+    let drain_command = drain.filter(|drain| drain.client.strategy.is_drain_command);
+    let progress = drain_command.and_then(|drain| drain.progress.as_ref());
+    facts.is_drain_command = drain_command.is_some();
     facts.can_surge = drain.is_some_and(|drain| drain.client.strategy.can_surge());
     if let Some(progress) = progress {
         expect_replacements(&mut facts, progress);
@@ -41,7 +41,7 @@ pub fn forecast(
     let input_warnings = std::mem::take(&mut facts.warnings);
 
     // The model consumes the builder, but the trial of a fix that creates pods must build another one.
-    let needs_objects = progress.is_none() && changes::can_create_pods(&facts, query);
+    let needs_objects = progress.is_none() && fixes::can_create_pods(&facts, query);
     let objects = needs_objects.then(|| builder.clone());
 
     let mut simulation = Simulation {
@@ -54,13 +54,13 @@ pub fn forecast(
     if let Some(selector) = drain.and_then(|drain| drain.pod_selector.as_deref()) {
         select_pods(&mut facts, &model, selector)?;
     }
-    if standalone.is_some_and(|drain| !matches!(drain.nodes, NodeSelection::Named(_))) {
+    if drain_command.is_some_and(|drain| !matches!(drain.nodes, NodeSelection::Named(_))) {
         let cordoned = || model.cordoned_nodes().map(str::to_owned).collect();
         facts.kept_cordons.get_or_insert_with(cordoned);
     }
 
     let inventory = Inventory::new(&model, facts.clone());
-    simulation.order = standalone.map(|drain| node_order::choose(&inventory, drain));
+    simulation.order = drain_command.map(|drain| node_order::choose(&inventory, drain));
     let (mut forecast, timing) = match progress {
         Some(_) => {
             let timing = Timing::new(Exits::Latest);
@@ -75,7 +75,7 @@ pub fn forecast(
         return Ok(forecast);
     }
 
-    if let Some(drain) = standalone
+    if let Some(drain) = drain_command
         && drain.tries_faster
         && let Some(order) = &simulation.order
     {
@@ -89,15 +89,15 @@ pub fn forecast(
         facts: &facts,
         objects,
     };
-    changes::verify(&trial, &mut forecast)?;
+    fixes::verify(&trial, &mut forecast)?;
     if facts.lacks_managers {
         for finding in &mut forecast.findings {
-            finding.fix = fixes::without_commands(&finding.fix);
+            finding.fix = advice::without_commands(&finding.fix);
         }
     }
 
     forecast.input.missing_pods.clone_from(&facts.missing_pods);
-    fixes::safe(&facts.belay_namespace).clone_into(&mut forecast.input.belay_namespace);
+    advice::safe(&facts.belay_namespace).clone_into(&mut forecast.input.belay_namespace);
     forecast.input.is_assumed = facts.is_cluster_assumed;
     forecast.warnings.extend(input_warnings);
     add_warnings(&mut forecast, &simulation, &facts, &model);
@@ -151,7 +151,7 @@ fn add_warnings(
 
     if let Some(drain) = simulation.query.as_drain() {
         warnings.extend(stuck_attachments(facts, forecast));
-        if drain.client.strategy.is_standalone {
+        if drain.client.strategy.is_drain_command {
             warnings.extend(small_control_plane(drain, &facts.control_plane, forecast));
         }
         if !drain.client.strategy.can_surge() {

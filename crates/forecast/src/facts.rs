@@ -24,7 +24,7 @@ pub struct Facts {
     /// The namespace in which Belay runs, or would be installed.
     pub belay_namespace: String,
     /// The client is `belay drain`. The forecast sets this from its query.
-    pub is_standalone: bool,
+    pub is_drain_command: bool,
     /// The client supports `--surge`. The forecast sets this too.
     pub can_surge: bool,
     /// The workloads of all pods, in any order.
@@ -145,7 +145,7 @@ pub struct Workload {
     pub default_policy: Option<HandoverFacts>,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
-    pub standalone: Option<Result<HandoverFacts, String>>,
+    pub drain_command: Option<Result<HandoverFacts, String>>,
     /// `belay drain --override-budget` specifies the workload.
     pub overrides_budgets: bool,
     pub manager: Option<Manager>,

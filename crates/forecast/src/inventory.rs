@@ -41,7 +41,7 @@ pub(crate) struct Inventory<'a> {
     pub(crate) budgets: Budgets<'a>,
     pub(crate) belay: BelayState,
     /// The client is `belay drain`.
-    pub(crate) is_standalone: bool,
+    pub(crate) is_drain_command: bool,
     pub(crate) can_surge: bool,
     pub(crate) is_cluster_assumed: bool,
     pub(crate) lacks_managers: bool,
@@ -125,7 +125,7 @@ impl<'a> Inventory<'a> {
             model,
             budgets: Budgets::new(model),
             belay: facts.belay,
-            is_standalone: facts.is_standalone,
+            is_drain_command: facts.is_drain_command,
             can_surge: facts.can_surge,
             is_cluster_assumed: facts.is_cluster_assumed,
             lacks_managers: facts.lacks_managers,
@@ -531,7 +531,7 @@ impl<'a> Inventory<'a> {
     /// Returns whether the pod's workload is down while `belay drain` moves the pod.
     pub(crate) fn is_fragile(&self, pod: PodIndex) -> bool {
         self.is_single_instance(pod)
-            && !matches!(self.workload_of(pod).standalone, Some(Ok(_)))
+            && !matches!(self.workload_of(pod).drain_command, Some(Ok(_)))
             && self.downtime_reason(pod).is_some()
     }
 

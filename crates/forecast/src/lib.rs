@@ -6,10 +6,10 @@
 //!
 //! [`belay_simulate::drain`] decides where pods fit. This crate adds time: readiness, grace periods, holds and retries.
 
+mod advice;
 mod applications;
 mod baseline;
 mod budgets;
-mod changes;
 mod clients;
 mod combination;
 mod dependents;
@@ -37,13 +37,13 @@ mod tests;
 pub use baseline::{Baseline, SavedBaseline, cron_job_of, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::{NotFound, label_matcher};
-pub use changes::handover_notes;
 pub use clients::{client_of_annotations, clients_of_nodes};
 pub use engine::forecast;
 pub use facts::{
     ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, HandoverFacts, LoadBalancers, OPT_IN,
     OnlyCopy, PodFacts, RoleService, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
+pub use fixes::handover_notes;
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{

@@ -271,9 +271,9 @@ pub(crate) fn min_ready_ignored(workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn job_interrupted(workload: &Workload, is_standalone: bool) -> String {
+pub(crate) fn job_interrupted(workload: &Workload, is_drain_command: bool) -> String {
     let consequence = match workload.kind {
-        WorkloadKind::Job if is_standalone => {
+        WorkloadKind::Job if is_drain_command => {
             "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
                               A Job that has no retry left fails permanently"
         }
@@ -283,7 +283,7 @@ pub(crate) fn job_interrupted(workload: &Workload, is_standalone: bool) -> Strin
         }
         _ => "The run fails, unless its controller is configured to retry",
     };
-    let interruption = if is_standalone {
+    let interruption = if is_drain_command {
         "Belay waits up to --timeout for the running pod to finish, and interrupts it only if this finding is accepted. \
          An interrupted pod loses its work"
     } else {

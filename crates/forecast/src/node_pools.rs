@@ -6,7 +6,7 @@ use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::drain::{ClosedPool, Closure, DrainModel, NodeIndex};
 
-use crate::fixes::comment;
+use crate::advice::comment;
 use crate::report::{Finding, FindingReason, NodeForecast, NodeResult, WorkloadId};
 
 /// Marks the nodes that Karpenter never replaces as blocked, and adds their findings. Returns the warnings of

@@ -3,8 +3,8 @@
 use belay_simulate::drain::{RejectedBy, Rejection, Scale};
 use belay_simulate::fit::{Setback, SetbackCause};
 
+use crate::advice;
 use crate::findings::{Description, Findings};
-use crate::fixes;
 use crate::inventory::Inventory;
 use crate::report::{Finding, FindingReason, ReadyPods, Severity};
 
@@ -43,20 +43,20 @@ fn report_setback(workload: usize, setback: &Setback, findings: &mut Findings) {
                 FindingReason::ReplacementRejected,
                 true,
                 "the API server rejects a new pod",
-                fixes::rejected(&rejection),
+                advice::rejected(&rejection),
             );
         }
         SetbackCause::Unschedulable { reason, is_certain } => report(
             FindingReason::NoNodeForReplacement,
             is_certain,
             "a new pod remains Pending",
-            fixes::unschedulable(reason),
+            advice::unschedulable(reason),
         ),
         SetbackCause::Preempted => report(
             FindingReason::Preempted,
             false,
             "a pod is preempted",
-            fixes::PREEMPTED.to_owned(),
+            advice::PREEMPTED.to_owned(),
         ),
     }
 }
@@ -97,7 +97,7 @@ pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Opt
         budget.object.metadata.name
     );
     let fix =
-        fixes::comment("Raise the autoscaler's minimum, or use maxUnavailable: 1 in the budget.");
+        advice::comment("Raise the autoscaler's minimum, or use maxUnavailable: 1 in the budget.");
     let reason = FindingReason::BudgetAllowsNone;
     Some(Finding {
         severity: Severity::Warning,

@@ -1,7 +1,7 @@
 //! Simulates drains and outages as a sequence of events.
 //!
 //! [`Run`] has the state, and each submodule adds the methods for one topic. A simulation starts in
-//! [`Run::drain_targets`], in [`Run::drain_standalone`] or [`Run::drain_next`] for `belay drain`, or in
+//! [`Run::drain_targets`], in [`Run::simulate_drain_command`] or [`Run::drain_next`] for `belay drain`, or in
 //! [`Run::lose_nodes`] for an outage. A drained pod then passes through these modules:
 //!
 //! 1. `eviction` decides whether the pod is evicted now. If not, the pod waits for a handover, a budget or an operator.
@@ -21,6 +21,7 @@ mod default_policy;
 mod disks;
 mod downtime;
 mod drain;
+mod drain_command;
 mod early_handover;
 mod eviction;
 mod extra_nodes;
@@ -38,7 +39,6 @@ mod queue;
 mod replacement;
 mod roles;
 mod side_effects;
-mod standalone;
 mod termination;
 mod virtual_machines;
 mod webhooks;
@@ -48,14 +48,14 @@ use belay_simulate::drain::{Admission, DrainState, NodeIndex, PodIndex};
 use downtime::Shortages;
 use drain::Drains;
 pub(crate) use drain::{Afterward, DrainTimes};
+use drain_command::DrainCommandState;
+pub(crate) use drain_command::NodeOrder;
 use eviction::Denials;
 use health::{Health, Replica, Row};
 use operators::Operators;
 use outage::OutageScenario;
 use queue::{Event, EventKind, Queue};
 use replacement::Replacements;
-pub(crate) use standalone::NodeOrder;
-use standalone::StandaloneState;
 use termination::Terminations;
 
 use crate::estimates::Timing;
@@ -89,7 +89,7 @@ pub(crate) struct Run<'a> {
     terminations: Terminations,
     replacements: Replacements<'a>,
     shortages: Shortages,
-    standalone: StandaloneState,
+    drain_command: DrainCommandState,
     outage: OutageScenario,
 
     /// One entry for each drain or scenario that has started.
@@ -122,7 +122,7 @@ impl<'a> Run<'a> {
             terminations: Terminations::default(),
             replacements: Replacements::default(),
             shortages: Shortages::default(),
-            standalone: StandaloneState::default(),
+            drain_command: DrainCommandState::default(),
             outage: OutageScenario::default(),
             nodes: Vec::new(),
             findings,
@@ -136,7 +136,7 @@ impl<'a> Run<'a> {
 
     /// Removes and returns the handovers that the drains have planned for `belay drain`.
     pub(crate) fn take_handovers(&mut self) -> Handovers {
-        std::mem::take(&mut self.standalone.handovers)
+        std::mem::take(&mut self.drain_command.handovers)
     }
 
     pub(crate) fn node_name(&self, node: NodeIndex) -> String {

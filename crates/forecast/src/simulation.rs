@@ -96,8 +96,8 @@ pub(crate) fn forecast_drains(
     order: Option<&NodeOrder>,
 ) -> Forecast {
     let client = drain.settings(inventory.model);
-    let is_standalone = order.is_some();
-    let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
+    let is_drain_command = order.is_some();
+    let are_named = is_drain_command || matches!(drain.nodes, NodeSelection::Named(_));
     let afterward = after_drain(drain, &client);
 
     let mut run = Run::new(inventory, timing, drain.scale_up);
@@ -105,7 +105,7 @@ pub(crate) fn forecast_drains(
         run.skip_stuck_pods();
     }
     let (times, schedule) = match order {
-        Some(order) => run_standalone(inventory, &mut run, drain, &client, order),
+        Some(order) => run_drain_command(inventory, &mut run, drain, &client, order),
         None => {
             let has_fixed_order = are_named || drain.client.strategy.scales_down;
             let times = run.drain_targets(&client, afterward, has_fixed_order);
@@ -123,7 +123,7 @@ pub(crate) fn forecast_drains(
         guarantees.report(&mut run.findings);
     }
     // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
-    let guaranteed_pods = if is_standalone || timing.is_for_estimates() {
+    let guaranteed_pods = if is_drain_command || timing.is_for_estimates() {
         BTreeMap::new()
     } else {
         guarantees.by_workload()
@@ -173,7 +173,7 @@ pub(crate) fn forecast_drains(
 }
 
 /// Simulates `belay drain`: all nodes, or during a real run only the one that can start now.
-fn run_standalone(
+fn run_drain_command(
     inventory: &Inventory<'_>,
     run: &mut Run<'_>,
     drain: &Drain,
@@ -182,7 +182,7 @@ fn run_standalone(
 ) -> (DrainTimes, NodeSchedule) {
     let mut schedule = node_schedule(inventory, run, order);
     let Some(progress) = &drain.progress else {
-        let times = run.drain_standalone(client, order, drain.maintenance_seconds);
+        let times = run.simulate_drain_command(client, order, drain.maintenance_seconds);
         return (times, schedule);
     };
 

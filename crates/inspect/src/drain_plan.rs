@@ -125,7 +125,7 @@ pub fn plan(
     mut installation: Installation,
     query: &DrainQuery,
 ) -> anyhow::Result<DrainPlan> {
-    let client = EvictionClient::standalone();
+    let client = EvictionClient::drain_command();
     installation.has_config_flag = false;
     let unread_kinds = cluster.unread().map(|unread| unread.kind.clone()).collect();
     let ForecastInput { input, mut facts } =
@@ -198,7 +198,7 @@ fn exclude_handovers(facts: &mut Facts, query: &DrainQuery) -> Exclusions {
     let mut exclusions = Exclusions::new();
     for workload in &mut facts.workloads {
         let id = workload.id();
-        let Some(verdict) = &mut workload.standalone else {
+        let Some(verdict) = &mut workload.drain_command else {
             continue;
         };
         if query.skips_all_handovers || query.skipped.contains(&id) {

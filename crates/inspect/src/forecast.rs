@@ -9,6 +9,7 @@ mod claims;
 mod control_plane;
 mod controllers;
 mod defects;
+mod drain_command;
 mod evictor;
 mod handovers;
 mod holds;
@@ -22,7 +23,6 @@ mod pinned;
 mod resizes;
 mod role_services;
 mod services;
-mod standalone;
 mod startups;
 mod terminations;
 #[cfg(test)]
@@ -49,6 +49,7 @@ use self::claims::Claims;
 use self::control_plane::ControlPlanes;
 use self::controllers::Controllers;
 use self::defects::Defects;
+use self::drain_command::DrainCommand;
 use self::handovers::Handovers;
 use self::indexes::PodIndex;
 use self::installation::Installation;
@@ -57,7 +58,6 @@ use self::pinned::PinnedPods;
 use self::resizes::Resizes;
 use self::role_services::RoleServices;
 use self::services::Services;
-use self::standalone::Standalone;
 use self::startups::Startups;
 use self::terminations::Terminations;
 use self::webhooks::Webhooks;
@@ -136,7 +136,7 @@ struct FactsBuilder<'a> {
     /// The EvictionHolds of a drain that is in progress.
     active_holds: Vec<EvictionHold>,
     /// Set if the client is `belay drain`.
-    standalone: Option<Standalone>,
+    drain_command: Option<DrainCommand>,
 
     // Changes to the scheduling model.
     resizes: Resizes,
@@ -152,7 +152,7 @@ impl<'a> FactsBuilder<'a> {
         client: Option<EvictionClient>,
     ) -> Self {
         let is_drain = client.is_some();
-        let is_standalone = client.is_some_and(|client| client.strategy.is_standalone);
+        let is_drain_command = client.is_some_and(|client| client.strategy.is_drain_command);
 
         // Holds do not apply to an outage.
         let mut handovers = if is_drain {
@@ -191,7 +191,7 @@ impl<'a> FactsBuilder<'a> {
             members: Members::new(&installation),
             pinned: PinnedPods::default(),
             active_holds: Vec::new(),
-            standalone: is_standalone.then(Standalone::default),
+            drain_command: is_drain_command.then(DrainCommand::default),
             resizes: Resizes::default(),
             finalizing: Vec::new(),
             installation,
@@ -236,8 +236,8 @@ impl<'a> FactsBuilder<'a> {
                     .pod_targets
                     .add_namespace(&namespace.metadata);
                 self.webhooks.add_namespace(&namespace.metadata);
-                if let Some(standalone) = &mut self.standalone {
-                    standalone.add_namespace(&namespace.metadata);
+                if let Some(drain_command) = &mut self.drain_command {
+                    drain_command.add_namespace(&namespace.metadata);
                 }
             }
             Object::Node(node) => {
@@ -306,14 +306,14 @@ impl<'a> FactsBuilder<'a> {
         }
 
         self.handovers.add_pod(pod, index, &facts, workload);
-        if self.installation.is_present() || self.standalone.is_some() {
+        if self.installation.is_present() || self.drain_command.is_some() {
             self.pinned.add_pod(pod, index);
         }
         if self.installation.is_present() {
             self.members.add_pod(pod, index, workload);
         }
-        if let Some(standalone) = &mut self.standalone {
-            standalone.add_pod(pod, index, &facts);
+        if let Some(drain_command) = &mut self.drain_command {
+            drain_command.add_pod(pod, index, &facts);
             let services = self.workloads.services.selecting(&pod.metadata);
             self.role_services.add_pod(pod, workload_index, &services);
         }
@@ -380,8 +380,8 @@ impl<'a> FactsBuilder<'a> {
         holds::apply(&self.active_holds, now, is_time_known, &mut facts);
         self.pinned
             .apply(installation, &self.claims, now, &mut facts);
-        if let Some(standalone) = self.standalone {
-            standalone.apply(&self.handovers, installation, &self.claims, &mut facts);
+        if let Some(drain_command) = self.drain_command {
+            drain_command.apply(&self.handovers, installation, &self.claims, &mut facts);
         }
 
         facts

@@ -315,7 +315,7 @@ impl ForecastArgs {
     /// Rejects the flags that the eviction client does not support, and a `--maintenance` of more than a week.
     pub(super) fn check_client(&self) -> Result<(), UsageError> {
         let strategy = self.client().strategy;
-        let problem = if self.maintenance.is_some() && !strategy.is_standalone {
+        let problem = if self.maintenance.is_some() && !strategy.is_drain_command {
             "--maintenance requires --evictor belay"
         } else if self.maintenance > Some(Duration::from_hours(7 * 24)) {
             "--maintenance is the time for one node, and can be at most 168h"

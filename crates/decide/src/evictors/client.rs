@@ -15,7 +15,7 @@ pub struct EvictionClient {
 impl EvictionClient {
     /// Returns all clients, with the default first.
     pub fn all() -> impl Iterator<Item = Self> {
-        [Self::default(), Self::standalone()]
+        [Self::default(), Self::drain_command()]
             .into_iter()
             .chain(Self::listed().filter(|client| *client != Self::default()))
     }
@@ -28,7 +28,7 @@ impl EvictionClient {
     }
 
     /// Returns `belay drain`.
-    pub fn standalone() -> Self {
+    pub fn drain_command() -> Self {
         Self {
             evictor: &BELAY_DRAIN,
             strategy: &BELAY_STRATEGY,

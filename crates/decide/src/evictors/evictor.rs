@@ -84,7 +84,7 @@ pub struct DrainStrategy {
     /// The client lists the node's pods again after the evictions, so a pod that returns to the node blocks it.
     pub waits_until_empty: bool,
     /// The client is `belay drain`, which hands pods over, and waits for the replacements between nodes.
-    pub is_standalone: bool,
+    pub is_drain_command: bool,
     /// The client is Cluster Autoscaler, which checks each pod first, and deletes the nodes without adding any.
     pub scales_down: bool,
     /// The client shortens longer grace periods to this many seconds. Its timeout then covers only the evictions.
@@ -94,7 +94,7 @@ pub struct DrainStrategy {
 impl DrainStrategy {
     /// Returns whether the client can be combined with surge nodes.
     pub fn can_surge(&self) -> bool {
-        !self.is_standalone && !self.scales_down
+        !self.is_drain_command && !self.scales_down
     }
 
     /// Returns whether the client returns each node to service, even one that the user has named.

@@ -53,7 +53,7 @@ const fn in_place(flag: &'static str) -> DrainStrategy {
         upgrade: Upgrade::Replace,
         stuck_pods: StuckPods::Waits,
         waits_until_empty: false,
-        is_standalone: false,
+        is_drain_command: false,
         scales_down: false,
         max_grace_seconds: None,
     }
@@ -154,7 +154,7 @@ pub(super) const BELAY_DRAIN: Evictor = Evictor {
     ..DEFAULT
 };
 pub(super) const BELAY_STRATEGY: DrainStrategy = DrainStrategy {
-    is_standalone: true,
+    is_drain_command: true,
     cordons: Cordons::NamedFirst,
     ..in_place("belay")
 };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_decide::action::Action;
 use belay_decide::handover::plan::Plan;
-use belay_decide::handover::{Workload, standalone};
+use belay_decide::handover::{Workload, drain_command};
 use belay_decide::policy::Mode;
 use belay_decide::policy_status::trial::first_write;
 use belay_decide::view::hold::HoldView;
@@ -202,12 +202,12 @@ impl Handover {
                     .all(|hold| hold.spec.victim_uid != *pod.uid);
             if needs_hold {
                 self.holds
-                    .push(standalone::hold(workload.deployment, pod, now));
+                    .push(drain_command::hold(workload.deployment, pod, now));
             }
         }
 
-        match standalone::check_ongoing(workload) {
-            Ok(()) => standalone::reconcile(workload, &mut self.holds, now),
+        match drain_command::check_ongoing(workload) {
+            Ok(()) => drain_command::reconcile(workload, &mut self.holds, now),
             Err(why) => {
                 self.obstacle = Some(format!("its handover cannot continue: {why}"));
                 Plan::default()
@@ -307,7 +307,7 @@ fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError
     let trial = cx.observed.cache.with_deployment(id, |workload| {
         first_write(
             workload,
-            &standalone::settings(workload.deployment),
+            &drain_command::settings(workload.deployment),
             Mode::Detach,
             cx.server_time(),
         )

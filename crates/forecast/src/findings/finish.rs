@@ -11,7 +11,7 @@ use crate::facts::{Storage, Workload};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 use crate::report::{Course, Estimate, Finding, FindingReason, Impact, ReadyPods, Severity};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Findings {
     /// Returns the findings in any order. `outage` is `None` for drains.
@@ -66,12 +66,12 @@ impl FindingDraft<'_> {
         let (manager, fix) = match occurrences.budget {
             Some(budget) if severity == Severity::Blocked => {
                 let manager = self.inventory.budget(budget).object.metadata.manager();
-                let fix = fixes::through_manager(manager.as_ref(), "budget", fix);
+                let fix = advice::through_manager(manager.as_ref(), "budget", fix);
                 (manager, fix)
             }
             _ => (
                 None,
-                fixes::through_manager(workload.manager.as_ref(), "workload", fix),
+                advice::through_manager(workload.manager.as_ref(), "workload", fix),
             ),
         };
 
@@ -264,14 +264,15 @@ impl FindingDraft<'_> {
     /// Returns whether the finding may disappear once a starting pod is ready.
     fn is_transient(&self) -> bool {
         let inventory = self.inventory;
-        if inventory.is_standalone && is_recreating_member(inventory, self.index) {
+        if inventory.is_drain_command && is_recreating_member(inventory, self.index) {
             return true;
         }
 
         let is_warming_up = |pod: PodIndex| inventory.pod(pod).is_warming_up;
         if self.reason == FindingReason::BudgetUsedByUnhealthyPods {
             // `belay drain` can also start between a pod's creation and its scheduling.
-            let is_new = |pod: PodIndex| inventory.is_standalone && inventory.pod(pod).is_starting;
+            let is_new =
+                |pod: PodIndex| inventory.is_drain_command && inventory.pod(pod).is_starting;
             return self.occurrences.budget.is_some_and(|budget| {
                 inventory
                     .budget_pods(budget)
@@ -320,25 +321,25 @@ impl FindingDraft<'_> {
 
         match self.reason {
             FindingReason::LocalDataLost => {
-                constant(messages::LOCAL_DATA_LOST, fixes::LOCAL_DATA_LOST)
+                constant(messages::LOCAL_DATA_LOST, advice::LOCAL_DATA_LOST)
             }
             FindingReason::NodeDataLost => {
-                constant(messages::NODE_DATA_LOST, fixes::NODE_DATA_LOST)
+                constant(messages::NODE_DATA_LOST, advice::NODE_DATA_LOST)
             }
             FindingReason::NoPreStop if workload.pod_target.is_some() => {
-                constant(messages::NO_PRE_STOP, fixes::LOAD_BALANCER_SLEEP)
+                constant(messages::NO_PRE_STOP, advice::LOAD_BALANCER_SLEEP)
             }
-            FindingReason::NoPreStop => constant(messages::NO_PRE_STOP, fixes::NO_PRE_STOP),
-            FindingReason::UnmanagedPod => constant(messages::UNMANAGED_POD, fixes::UNMANAGED_POD),
+            FindingReason::NoPreStop => constant(messages::NO_PRE_STOP, advice::NO_PRE_STOP),
+            FindingReason::UnmanagedPod => constant(messages::UNMANAGED_POD, advice::UNMANAGED_POD),
             FindingReason::PodLeftOnNode => {
-                constant(messages::POD_LEFT_ON_NODE, fixes::POD_LEFT_ON_NODE)
+                constant(messages::POD_LEFT_ON_NODE, advice::POD_LEFT_ON_NODE)
             }
             FindingReason::TemplateChanged => {
-                constant(messages::TEMPLATE_CHANGED, fixes::TEMPLATE_CHANGED)
+                constant(messages::TEMPLATE_CHANGED, advice::TEMPLATE_CHANGED)
             }
             FindingReason::SpreadCountsLostNodes => constant(
                 messages::SPREAD_COUNTS_LOST_NODES,
-                fixes::SPREAD_COUNTS_LOST_NODES,
+                advice::SPREAD_COUNTS_LOST_NODES,
             ),
             FindingReason::LocalTrafficPolicy => {
                 let sleep = self
@@ -347,13 +348,13 @@ impl FindingDraft<'_> {
                     .min();
                 Description {
                     message: messages::local_traffic_policy(workload),
-                    fix: fixes::local_traffic_policy(sleep.unwrap_or(0)),
+                    fix: advice::local_traffic_policy(sleep.unwrap_or(0)),
                 }
             }
             FindingReason::NoReadinessGate if let Some(target) = &workload.pod_target => {
                 Description {
                     message: messages::no_readiness_gate(target),
-                    fix: fixes::no_readiness_gate(&workload.namespace, target),
+                    fix: advice::no_readiness_gate(&workload.namespace, target),
                 }
             }
             FindingReason::MinReadySecondsIgnored => {
@@ -362,12 +363,12 @@ impl FindingDraft<'_> {
                     .any(|pod| inventory.pod(pod).member_hold.is_some());
                 Description {
                     message: messages::min_ready_ignored(workload),
-                    fix: fixes::min_ready_ignored(has_rule),
+                    fix: advice::min_ready_ignored(has_rule),
                 }
             }
             FindingReason::JobInterrupted => Description {
-                message: messages::job_interrupted(workload, inventory.is_standalone),
-                fix: fixes::job_interrupted(inventory, self.index, self.outage.is_some()),
+                message: messages::job_interrupted(workload, inventory.is_drain_command),
+                fix: advice::job_interrupted(inventory, self.index, self.outage.is_some()),
             },
             // Only shortages remain, whose duration is not known when they start.
             _ => self.describe_shortage(),
@@ -392,15 +393,15 @@ impl FindingDraft<'_> {
         if let Some(rejection) = self.findings.rejections.get(&self.index) {
             return Description {
                 message: format!("{message} {}", messages::no_additional_pod(rejection)),
-                fix: fixes::rejected(rejection),
+                fix: advice::rejected(rejection),
             };
         }
 
         let fix = if self.other(FindingReason::Preempted).is_some() {
-            fixes::PREEMPTED.to_owned()
+            advice::PREEMPTED.to_owned()
         } else {
             let obstacle = self.findings.obstacles.get(&self.index).copied();
-            fixes::downtime(self.inventory, self.index, obstacle, self.outage)
+            advice::downtime(self.inventory, self.index, obstacle, self.outage)
         };
         Description { message, fix }
     }

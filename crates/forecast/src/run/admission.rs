@@ -10,7 +10,7 @@ use super::Run;
 use super::health::Stage;
 use crate::findings::Description;
 use crate::report::{FindingReason, PodOutcome};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The rejected pods of one template. If the first is rejected again, so are the others.
 struct RejectedGroup {
@@ -169,7 +169,7 @@ impl<'a> Run<'a> {
 
                 self.describe(pod, reason, || Description {
                     message: messages::rejected(&latest),
-                    fix: fixes::rejected(&latest),
+                    fix: advice::rejected(&latest),
                 });
                 self.report(
                     pod,

@@ -9,7 +9,7 @@ use super::Run;
 use super::health::{Cause, Removal};
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Reports a replacement that has just found a node, if all pods that satisfy one of its required affinity terms
@@ -39,7 +39,7 @@ impl Run<'_> {
             self.findings
                 .describe_risk(self.key(pod, reason), || Description {
                     message: messages::separated_from_volume(&workload),
-                    fix: fixes::separated_from_volume(&workload),
+                    fix: advice::separated_from_volume(&workload),
                 });
             self.report(pod, reason, removal.node, false);
         }

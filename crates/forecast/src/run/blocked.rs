@@ -11,7 +11,7 @@ use super::eviction::Denial;
 use super::health::Stage;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The state of a budget's pods.
 #[derive(Clone, Copy, Default)]
@@ -107,7 +107,7 @@ impl Run<'_> {
         let reason = FindingReason::MultipleBudgets;
         self.describe(pod, reason, || Description {
             message: messages::multiple_budgets(inventory, pod, budgets),
-            fix: fixes::MULTIPLE_BUDGETS.to_owned(),
+            fix: advice::MULTIPLE_BUDGETS.to_owned(),
         });
         (reason, true)
     }
@@ -134,7 +134,7 @@ impl Run<'_> {
                     budget,
                     "it runs only on its own node, which has not returned",
                 ),
-                fix: fixes::comment("Uncordon each node before the next one is drained."),
+                fix: advice::comment("Uncordon each node before the next one is drained."),
             });
             return (reason, false);
         }
@@ -154,7 +154,7 @@ impl Run<'_> {
             let reason = FindingReason::DrainOutlastsEvictor;
             self.describe(pod, reason, || Description {
                 message: messages::budget_outlasts(inventory, budget, timeout),
-                fix: fixes::RAISE_TIMEOUT.to_owned(),
+                fix: advice::RAISE_TIMEOUT.to_owned(),
             });
             return (reason, false);
         }
@@ -170,7 +170,7 @@ impl Run<'_> {
         let reason = FindingReason::BudgetUsedByUnhealthyPods;
         self.describe(pod, reason, || Description {
             message: messages::used_by_unhealthy(inventory, budget, healthy),
-            fix: fixes::USED_BY_UNHEALTHY.to_owned(),
+            fix: advice::USED_BY_UNHEALTHY.to_owned(),
         });
         (reason, is_certain && usage.first_pending.is_none())
     }
@@ -191,7 +191,7 @@ impl Run<'_> {
         };
         self.describe(pod, reason, || Description {
             message: messages::allows_none(inventory, budget) + client_note,
-            fix: fixes::allows_none(inventory, pod, budget),
+            fix: advice::allows_none(inventory, pod, budget),
         });
 
         // The input does not show whether `forceUpgrade` skips the check of AKS (Azure/AKS#4860), after which the
@@ -219,7 +219,7 @@ impl Run<'_> {
         let is_cause_certain = if let Some(rejection) = self.rejection(pending) {
             self.describe(pod, reason, || Description {
                 message: messages::used_by_rejected(inventory, budget, &rejection),
-                fix: fixes::rejected(&rejection),
+                fix: advice::rejected(&rejection),
             });
             rejection.is_certain
         } else if let Some(holder) = self.disk_holder(pending) {
@@ -229,7 +229,7 @@ impl Run<'_> {
                     budget,
                     &messages::disk_in_use(holder.claim),
                 ),
-                fix: fixes::SHARED_DISK.to_owned(),
+                fix: advice::SHARED_DISK.to_owned(),
             });
             true
         } else {
@@ -239,7 +239,7 @@ impl Run<'_> {
             } else {
                 messages::used_by_pending(inventory, budget, &refusal.message)
             };
-            let fix = fixes::used_by_pending(inventory, self.state.obstacle(pending));
+            let fix = advice::used_by_pending(inventory, self.state.obstacle(pending));
             self.describe(pod, reason, || Description { message, fix });
             refusal.is_certain
         };

@@ -6,8 +6,8 @@ use belay_core::wording::list_at_most;
 use belay_simulate::drain::NodeIndex;
 
 use super::Run;
+use crate::advice;
 use crate::facts::ControlPlane;
-use crate::fixes;
 use crate::report::{Finding, FindingReason, Impact, Role, WorkloadId};
 
 /// etcd or the API server. The lists have the names of nodes.
@@ -103,11 +103,11 @@ impl ComponentLoss<'_> {
         // The client's order and timing decide whether the nodes really overlap.
         let is_overlap = !is_outage && self.gone.len() > 1;
         let fix = if !self.component.unready.is_empty() {
-            fixes::CONTROL_PLANE_MEMBER
+            advice::CONTROL_PLANE_MEMBER
         } else if is_overlap {
-            fixes::CONTROL_PLANE_OVERLAP
+            advice::CONTROL_PLANE_OVERLAP
         } else {
-            fixes::CONTROL_PLANE
+            advice::CONTROL_PLANE
         };
 
         Finding {
@@ -139,7 +139,7 @@ impl Run<'_> {
             .drains
             .active
             .keys()
-            .chain(self.standalone.maintenances.keys())
+            .chain(self.drain_command.maintenances.keys())
             .copied()
             .chain([node])
             .collect();

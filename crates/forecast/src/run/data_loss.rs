@@ -7,7 +7,7 @@ use super::health::Cause;
 use crate::facts::{OnlyCopy, Storage};
 use crate::findings::Description;
 use crate::report::{Finding, FindingReason, WorkloadId};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Reports the data that is lost with a pod. `erases_node` means that the client deletes or reinstalls its node.
@@ -40,7 +40,7 @@ impl Run<'_> {
             let reason = FindingReason::OnlyCopyLost;
             self.describe(pod, reason, || Description {
                 message: messages::only_copy_lost(copy),
-                fix: fixes::only_copy_lost(copy),
+                fix: advice::only_copy_lost(copy),
             });
             let depends_on_timing = !matches!(copy, OnlyCopy::DeletedClaim { .. })
                 && self.may_have_copy(pod, cause, Self::has_data);
@@ -54,7 +54,7 @@ impl Run<'_> {
             let reason = FindingReason::OnlyCopyLost;
             self.describe(pod, reason, || Description {
                 message: messages::UNKNOWN_COPY_LOST.to_owned(),
-                fix: fixes::LOCAL_DATA_LOST.to_owned(),
+                fix: advice::LOCAL_DATA_LOST.to_owned(),
             });
             self.report(pod, reason, node, false);
         } else if facts.has_local_data {
@@ -121,7 +121,7 @@ impl Run<'_> {
             WorkloadId::cluster_scoped("Node", &name),
             vec![name],
             messages::idle_volume_lost(volume),
-            fixes::NODE_DATA_LOST.to_owned(),
+            advice::NODE_DATA_LOST.to_owned(),
         ));
     }
 }

@@ -6,7 +6,7 @@ use super::Run;
 use super::health::{Cause, Stage};
 use crate::findings::Description;
 use crate::report::{FindingReason, PodOutcome};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// A pod that uses the same disk as another one.
 #[derive(Clone, Copy)]
@@ -126,7 +126,7 @@ impl<'a> Run<'a> {
         let reason = FindingReason::NoNodeForReplacement;
         self.describe(pod, reason, || Description {
             message: messages::separated_from_disk(claim),
-            fix: fixes::SHARED_DISK.to_owned(),
+            fix: advice::SHARED_DISK.to_owned(),
         });
         self.report(pod, reason, removal.node, is_certain);
         true

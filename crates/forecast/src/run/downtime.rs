@@ -9,7 +9,7 @@ use super::Run;
 use super::health::{Cause, Removal, Stage};
 use crate::findings::{Description, Key, SHORTAGES};
 use crate::report::{FindingReason, PodOutcome, Severity};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The workloads and applications with too few ready pods, and the clock that shows whether restarts can overlap.
 #[derive(Default)]
@@ -317,7 +317,7 @@ impl Run<'_> {
         let reason = FindingReason::NoNodeForReplacement;
         self.describe(pod, reason, || Description {
             message: messages::LOWER_ORDINAL.to_owned(),
-            fix: fixes::LOWER_ORDINAL.to_owned(),
+            fix: advice::LOWER_ORDINAL.to_owned(),
         });
         self.report_as(severity, pod, reason, node, false);
     }
@@ -336,7 +336,7 @@ impl Run<'_> {
             .add_obstacle(inventory.pod(pod).workload, || obstacle);
         self.describe(pod, reason, || Description {
             message: messages::no_node(&refusal.message),
-            fix: fixes::no_node(inventory, obstacle, is_outage),
+            fix: advice::no_node(inventory, obstacle, is_outage),
         });
         refusal.is_certain
     }

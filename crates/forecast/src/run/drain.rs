@@ -264,7 +264,7 @@ impl Run<'_> {
     }
 
     /// Cordons the nodes, and starts their drains. `belay drain` requests its evictions later, in
-    /// [`Self::advance_standalone`].
+    /// [`Self::advance_drain_command`].
     pub(super) fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
         for node in nodes {
             self.state.cordon(*node);
@@ -293,10 +293,10 @@ impl Run<'_> {
         // A pinned pod also waits for the holds that concurrent requests are about to start.
         evicted.sort_by_key(|(pod, _)| self.inventory.pod(*pod).pinned.is_some());
         if let [node] = nodes
-            && client.name.strategy.is_standalone
+            && client.name.strategy.is_drain_command
         {
             let pods = evicted.into_iter().map(|(pod, _)| pod).collect();
-            self.start_standalone(*node, pods);
+            self.start_drain_command(*node, pods);
         } else {
             for (pod, node) in evicted {
                 if self.terminations.contains(pod, node) {
@@ -316,7 +316,7 @@ impl Run<'_> {
         let strategy = *client.name.strategy;
         // `belay drain` is simulated without its timeout, because the estimates assume whole grace periods, and that
         // timeout stops the run safely.
-        let timeout = if strategy.is_standalone {
+        let timeout = if strategy.is_drain_command {
             None
         } else {
             client.timeout_seconds
@@ -466,11 +466,11 @@ impl Run<'_> {
             .iter()
             .any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
         let awaits_recovery = is_stalled && !has_denial;
-        if awaits_recovery && self.inventory.is_standalone {
+        if awaits_recovery && self.inventory.is_drain_command {
             // The command needs this long to see that a replacement does not start.
             self.now += STALL_WAIT.unsigned_abs().as_secs();
         }
-        let is_queued = self.advance_standalone(node, awaits_recovery);
+        let is_queued = self.advance_drain_command(node, awaits_recovery);
         let is_stalled = is_stalled && has_denial;
 
         let Some(drain) = self.drains.active.get(&node) else {

@@ -15,11 +15,11 @@ use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 use super::Run;
 use super::health::{Cause, Stage};
 use super::queue::EventKind;
+use crate::advice::LongHold;
 use crate::facts::BusyHold;
 use crate::findings::Description;
-use crate::fixes::LongHold;
 use crate::report::{FindingReason, PodOutcome};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The interval at which `kubectl drain` retries.
 const RETRY_SECONDS: u64 = 5;
@@ -419,7 +419,7 @@ impl<'a> Run<'a> {
             };
             Description {
                 message: messages::hold_outlasts(busy_rule, total, timeout),
-                fix: fixes::hold_outlasts(hold, timeout, is_cluster_autoscaler),
+                fix: advice::hold_outlasts(hold, timeout, is_cluster_autoscaler),
             }
         });
         self.report(pod, reason, node, false);

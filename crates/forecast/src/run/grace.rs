@@ -11,7 +11,7 @@ use super::Run;
 use super::health::Cause;
 use crate::findings::Description;
 use crate::report::{FindingReason, Severity};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Returns how long the pod takes to exit if it is removed now, and no client interferes.
@@ -195,7 +195,7 @@ impl Run<'_> {
         let sleep = inventory.shortest_stop_seconds(pod);
         self.describe(pod, reason, || Description {
             message: messages::sleep_outlasts(&inventory.pod_name(pod), sleep, timeout, forces),
-            fix: fixes::LONG_PRE_STOP.to_owned(),
+            fix: advice::LONG_PRE_STOP.to_owned(),
         });
 
         let severity = if forces {
@@ -223,7 +223,7 @@ impl Run<'_> {
         self.findings
             .describe_risk(self.key(pod, reason), || Description {
                 message: messages::grace_outlasts(&inventory.pod_name(pod), grace, timeout, forces),
-                fix: fixes::LONG_GRACE_PERIOD.to_owned(),
+                fix: advice::LONG_GRACE_PERIOD.to_owned(),
             });
         self.report_as(Severity::Warning, pod, reason, node, false);
     }

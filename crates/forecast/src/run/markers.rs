@@ -15,7 +15,7 @@ use super::health::Cause;
 use super::queue::EventKind;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Applies the pod's markers. Returns whether the client waits for the pod, or removes it without an eviction.
@@ -48,11 +48,11 @@ impl Run<'_> {
             match (protection.marker, model.drainability(pod)) {
                 (Marker::SafeToEvict, Drainability::Blocked(blocker)) => Description {
                     message: messages::blocks_scale_down(blocker),
-                    fix: fixes::BLOCKS_SCALE_DOWN.to_owned(),
+                    fix: advice::BLOCKS_SCALE_DOWN.to_owned(),
                 },
                 (marker, _) => Description {
                     message: messages::protected(marker),
-                    fix: fixes::protected(marker),
+                    fix: advice::protected(marker),
                 },
             }
         });

@@ -11,7 +11,7 @@ use super::eviction::Denial;
 use super::health::Stage;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The assumed time that an observed startup omits: creating and scheduling the pod, and truncated timestamps.
 const OVERHEAD_SECONDS: u64 = 5;
@@ -135,7 +135,7 @@ impl Run<'_> {
         }
         if self
             .drain_of(pod)
-            .is_none_or(|drain| drain.strategy.is_standalone)
+            .is_none_or(|drain| drain.strategy.is_drain_command)
         {
             return false;
         }
@@ -159,7 +159,7 @@ impl Run<'_> {
         }
         if self
             .drain_of(pod)
-            .is_some_and(|drain| drain.strategy.is_standalone)
+            .is_some_and(|drain| drain.strategy.is_drain_command)
         {
             return;
         }
@@ -198,7 +198,7 @@ impl Run<'_> {
         let reason = FindingReason::DrainOutlastsEvictor;
         self.describe(pod, reason, || Description {
             message: messages::recovery_outlasts(&hold.rule, timeout),
-            fix: fixes::RAISE_TIMEOUT.to_owned(),
+            fix: advice::RAISE_TIMEOUT.to_owned(),
         });
         self.report(pod, reason, node, false);
     }

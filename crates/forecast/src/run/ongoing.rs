@@ -7,7 +7,7 @@ use super::eviction::Denial;
 use super::queue::EventKind;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Reports the Pending pods of the input that fit only on a cordoned target.
@@ -45,7 +45,7 @@ impl Run<'_> {
             let ready = self.health.ready_pods(inventory.pod(pod).workload);
             self.describe(pod, reason, || Description {
                 message: messages::stranded(inventory, pod, &state.node_name(placed.node), ready),
-                fix: fixes::STRANDED.to_owned(),
+                fix: advice::STRANDED.to_owned(),
             });
             // An autoscaler may already be adding a node.
             self.report(pod, reason, placed.node, false);

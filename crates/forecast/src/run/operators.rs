@@ -14,7 +14,7 @@ use super::health::Stage;
 use super::queue::EventKind;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// The assumed time until an operator lets the drain continue.
 pub(super) const OPERATOR_SECONDS: u64 = 30;
@@ -65,7 +65,7 @@ impl Run<'_> {
         let profile = operator.profile();
         self.describe(pod, reason, || Description {
             message: messages::managed_by_operator(inventory, budget, profile.reaction),
-            fix: fixes::comment(&format!("{}.", profile.precondition)),
+            fix: advice::comment(&format!("{}.", profile.precondition)),
         });
         self.report(pod, reason, node, false);
         self.replica_mut(pod).is_certain = false;
@@ -177,7 +177,7 @@ impl Run<'_> {
         let precondition = gate.operator.profile().precondition;
         self.describe(pod, reason, || Description {
             message: messages::held_by_operator(inventory, gate.budget, gate.operator),
-            fix: fixes::comment(&format!("{precondition}, also after the earlier drains.")),
+            fix: advice::comment(&format!("{precondition}, also after the earlier drains.")),
         });
         self.report(pod, reason, node, false);
     }

@@ -6,7 +6,7 @@ use super::Run;
 use super::health::{Cause, Stage};
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Places a replacement for a pod from the node `origin`, and preempts pods if no existing node accepts it. Also
@@ -64,7 +64,7 @@ impl Run<'_> {
             let reason = FindingReason::Preempted;
             self.describe(victim, reason, || Description {
                 message: messages::preempted(inventory, preemptor),
-                fix: fixes::PREEMPTED.to_owned(),
+                fix: advice::PREEMPTED.to_owned(),
             });
             // kube-scheduler samples the nodes at random, and the victims depend on its earlier choices.
             self.report(victim, reason, origin, false);

@@ -12,7 +12,7 @@ use super::operators::OPERATOR_SECONDS;
 use super::queue::EventKind;
 use crate::findings::Description;
 use crate::report::{FindingReason, PodOutcome};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl<'a> Run<'a> {
     /// Returns the budgets that select a pod now.
@@ -131,7 +131,7 @@ impl<'a> Run<'a> {
         let reason = FindingReason::PrimaryEvicted;
         self.describe(pod, reason, || Description {
             message: messages::PRIMARY_EVICTED.to_owned(),
-            fix: fixes::primary_evicted(inventory.is_standalone),
+            fix: advice::primary_evicted(inventory.is_drain_command),
         });
         self.report(pod, reason, node, is_certain);
         self.findings

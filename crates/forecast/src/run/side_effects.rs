@@ -8,7 +8,7 @@ use super::eviction::Denial;
 use super::health::Cause;
 use crate::findings::Description;
 use crate::report::{FindingReason, Severity};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// How long after its readiness a load balancer is assumed to use a new pod. An NLB needs minutes
 /// (kubernetes-sigs/aws-load-balancer-controller#1834).
@@ -70,7 +70,7 @@ impl Run<'_> {
         }
         if is_serving
             && facts.lacks_pre_stop
-            && !fixes::must_stop_promptly(inventory, facts.workload)
+            && !advice::must_stop_promptly(inventory, facts.workload)
         {
             self.report(pod, FindingReason::NoPreStop, node, is_certain);
         }
@@ -126,7 +126,7 @@ impl Run<'_> {
         let reason = FindingReason::ToleratesCordon;
         self.describe(pod, reason, || Description {
             message: messages::tolerates_cordon(is_blocking),
-            fix: fixes::TOLERATES_CORDON.to_owned(),
+            fix: advice::TOLERATES_CORDON.to_owned(),
         });
 
         if is_blocking {

@@ -10,7 +10,7 @@ use super::queue::EventKind;
 use crate::facts::Termination;
 use crate::findings::Description;
 use crate::report::{FindingReason, LongestWait, PodOutcome, Severity};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 /// How long after its grace period a client that skips stuck pods continues.
 const SKIP_SECONDS: u64 = 60;
@@ -174,7 +174,7 @@ impl Run<'_> {
         let termination = &inventory.pod(pod).termination;
         self.describe(pod, reason, || Description {
             message: messages::termination(&inventory.pod_name(pod), termination),
-            fix: fixes::termination(termination),
+            fix: advice::termination(termination),
         });
         self.report_as(severity, pod, reason, node, is_certain);
     }

@@ -14,7 +14,7 @@ use super::operators::OPERATOR_SECONDS;
 use super::queue::EventKind;
 use crate::findings::Description;
 use crate::report::FindingReason;
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 const READ_INSTANCES: &str =
     "Add virtualmachineinstances.kubevirt.io to the dump, or grant the permission to list them.";
@@ -54,12 +54,12 @@ impl Run<'_> {
                     message: "The input lacks the VirtualMachineInstance, so the virtual machine is assumed to \
                               migrate. If it cannot, the drain is blocked."
                         .to_owned(),
-                    fix: fixes::comment(READ_INSTANCES),
+                    fix: advice::comment(READ_INSTANCES),
                 }
             } else {
                 Description {
                     message: format!("{}.", profile.reaction),
-                    fix: fixes::comment(&format!("{}.", profile.precondition)),
+                    fix: advice::comment(&format!("{}.", profile.precondition)),
                 }
             }
         });
@@ -110,14 +110,14 @@ impl Run<'_> {
             let fix = "Remove the cause that the condition reports, or stop the virtual machine before the drain.";
             return Description {
                 message: "Its condition LiveMigratable is False.".to_owned(),
-                fix: fixes::comment(fix),
+                fix: advice::comment(fix),
             };
         }
 
         if let Err(rejection) = self.create_pod(pod) {
             return Description {
                 message: messages::no_additional_pod(&rejection),
-                fix: fixes::rejected(&rejection),
+                fix: advice::rejected(&rejection),
             };
         }
         self.admission.cancel(pod);
@@ -125,13 +125,13 @@ impl Run<'_> {
         if self.denied.get(pod).is_some_and(Denial::is_temporary) {
             return Description {
                 message: "The drain can time out before that.".to_owned(),
-                fix: fixes::RAISE_TIMEOUT.to_owned(),
+                fix: advice::RAISE_TIMEOUT.to_owned(),
             };
         }
 
         Description {
             message: format!("It fits on no other node: {}.", self.explain(pod).message),
-            fix: fixes::no_node(self.inventory, self.state.obstacle(pod), false),
+            fix: advice::no_node(self.inventory, self.state.obstacle(pod), false),
         }
     }
 
@@ -165,7 +165,7 @@ impl Run<'_> {
         let reason = FindingReason::NoReplicaLeft;
         self.describe(pod, reason, || Description {
             message: format!("{event} Its runStrategy decides whether it starts again."),
-            fix: fixes::comment(fix),
+            fix: advice::comment(fix),
         });
         self.findings.add_downtime(self.key(pod, reason), None);
         self.report(pod, reason, node, is_certain && !is_assumed);

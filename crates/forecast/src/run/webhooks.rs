@@ -7,7 +7,7 @@ use belay_simulate::drain::{NodeIndex, PodIndex};
 use super::Run;
 use crate::facts::Webhook;
 use crate::report::{Finding, FindingReason, Severity, WorkloadId};
-use crate::{fixes, messages};
+use crate::{advice, messages};
 
 impl Run<'_> {
     /// Returns whether the API server rejects the requests for a webhook, because no backend is ready.
@@ -41,14 +41,14 @@ impl Run<'_> {
             let name = &webhook.name;
             let finding = if let Some(nodes) = self.drains.failed_webhooks.remove(&index) {
                 let message = messages::failed_eviction_webhook(name);
-                let fix = fixes::FAILED_EVICTION_WEBHOOK;
+                let fix = advice::FAILED_EVICTION_WEBHOOK;
                 webhook_finding(name, Severity::Blocked, nodes, message, fix)
             } else if webhook.names_evictions
                 && let Some(nodes) = called.get(&index)
             {
                 let nodes = nodes.iter().map(|node| self.node_name(*node)).collect();
                 let message = messages::eviction_webhook(name);
-                let fix = fixes::EVICTION_WEBHOOK;
+                let fix = advice::EVICTION_WEBHOOK;
                 webhook_finding(name, Severity::Warning, nodes, message, fix)
             } else {
                 continue;

@@ -55,7 +55,7 @@ fn ignored_min_ready_seconds_is_a_warning() {
 
 #[test]
 fn belay_drain_waits_without_the_preset() {
-    let forecast = set(&[1, 2, 3], 60).drain_with(EvictionClient::standalone(), &["n1", "n2"]);
+    let forecast = set(&[1, 2, 3], 60).drain_with(EvictionClient::drain_command(), &["n1", "n2"]);
     assert_eq!(
         (reasons(&forecast), forecast.nodes[1].start_seconds),
         (vec![], 100)

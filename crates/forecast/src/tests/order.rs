@@ -102,7 +102,7 @@ fn pods_leave_in_stages_and_the_pinned_pod_is_down_only_for_the_maintenance() {
         .workload(PARALLEL, "cache", &[1])
         .pinned(PARALLEL, "db", 1);
     let forecast = reboot(
-        cluster.with(|facts| facts.workloads[0].standalone = Some(Ok(DETACH))),
+        cluster.with(|facts| facts.workloads[0].drain_command = Some(Ok(DETACH))),
         300,
     );
     assert_eq!(
@@ -177,7 +177,7 @@ fn running_job_is_awaited_even_if_it_is_unready() {
         let mut cluster = Cluster::new(2)
             .web(&[1])
             .workload(WorkloadKind::Job, "backup", &[1]);
-        cluster.facts.workloads[0].standalone = Some(Ok(DETACH));
+        cluster.facts.workloads[0].drain_command = Some(Ok(DETACH));
         cluster.facts.pods[1].is_ready = is_ready;
 
         let forecast = reboot(cluster, 0);

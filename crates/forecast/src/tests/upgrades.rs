@@ -340,7 +340,7 @@ fn findings_distinguish_restarts_from_outages_that_do_not_end() {
 fn pod_that_the_selector_leaves_is_down_during_the_maintenance() {
     let cluster = Cluster::new(2)
         .web(&[1])
-        .with(|facts| facts.workloads[0].standalone = Some(Ok(DETACH)));
+        .with(|facts| facts.workloads[0].drain_command = Some(Ok(DETACH)));
     let drain = |maintenance_seconds| {
         let nodes = NodeSelection::Named(strings(&["n1"]));
         run(

@@ -13,7 +13,7 @@ use belay_cluster::watch::subset::{self, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
 use belay_decide::answer::{Allowed, Answer};
-use belay_decide::handover::{detach, method, standalone};
+use belay_decide::handover::{detach, drain_command, method};
 use belay_decide::hold;
 use belay_decide::policy::{Mode, OnBlocked, check_extra_pod, check_second_copy, is_opted_out};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
@@ -272,14 +272,14 @@ impl Handovers {
 
             workload.has_opted_in = as_configured.is_some();
             workload.opt_in = as_configured.or(after_opt_in);
-            workload.standalone = after_opt_in
+            workload.drain_command = after_opt_in
                 .filter(|handover| handover.mode == Mode::Detach)
-                .map(|handover| check_standalone_spec(deployment, handover));
+                .map(|handover| check_drain_command_spec(deployment, handover));
         }
     }
 
     /// Returns the handover that `belay drain` can perform for a Deployment, or why it can perform none.
-    pub(super) fn standalone(
+    pub(super) fn drain_command(
         &self,
         position: WorkloadIndex,
         workload: &Workload,
@@ -302,11 +302,11 @@ impl Handovers {
             |facts| {
                 let mut workload = facts.workload.ok_or(UNKNOWN)?.clone();
                 workload.deployment = deployment;
-                standalone::check(&workload).map_err(|skip| skip.to_string())
+                drain_command::check(&workload).map_err(|skip| skip.to_string())
             },
         )?;
 
-        let concurrency = detach::concurrency(deployment, &standalone::settings(deployment));
+        let concurrency = detach::concurrency(deployment, &drain_command::settings(deployment));
         Ok(HandoverFacts {
             mode: Mode::Detach,
             surge_replicas: u32::try_from(concurrency).unwrap_or(1),
@@ -397,11 +397,11 @@ fn opted_in(deployment: &DeploymentView) -> DeploymentView {
 }
 
 /// Returns the handover, or the reason why the workload's spec prevents `belay drain` from performing it.
-fn check_standalone_spec(
+fn check_drain_command_spec(
     deployment: &DeploymentView,
     handover: HandoverFacts,
 ) -> Result<HandoverFacts, String> {
-    standalone::check_spec(deployment).map_err(|skip| skip.to_string())?;
+    drain_command::check_spec(deployment).map_err(|skip| skip.to_string())?;
     Ok(handover)
 }
 

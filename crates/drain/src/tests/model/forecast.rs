@@ -38,7 +38,7 @@ impl Model {
 
     /// Returns the result of `belay forecast --evictor belay` for a command line.
     pub(crate) fn forecast_run(&self, flags: &Flags) -> anyhow::Result<Forecast> {
-        let client = EvictionClient::standalone();
+        let client = EvictionClient::drain_command();
         let cluster = self.snapshot();
         let installation = Installation::find(&cluster, None, "belay")?;
         let ForecastInput { input, mut facts } =

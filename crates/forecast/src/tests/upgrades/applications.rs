@@ -120,12 +120,12 @@ fn overlap_depends_on_what_remains_available() {
         overlaps: &'static str,
     }
 
-    let dns = |standalone| {
+    let dns = |drain_command| {
         Cluster::new(4)
             .workload(WorkloadKind::Deployment, "dns", &[3])
             .with(|facts| {
                 facts.workloads[0].is_cluster_dns = true;
-                facts.workloads[0].standalone = Some(standalone);
+                facts.workloads[0].drain_command = Some(drain_command);
             })
     };
     let cases = [

@@ -37,7 +37,7 @@ fn generate(rng: &mut SeededRng, nodes: usize) -> Cluster {
             }
         };
         if matches!(kind, 0 | 2) && !rng.one_in(5) {
-            cluster.facts.workloads[index].standalone = Some(Ok(DETACH));
+            cluster.facts.workloads[index].drain_command = Some(Ok(DETACH));
         }
         if replicas > 1 && kind < 5 && rng.one_in(2) {
             let spec = json!({"maxUnavailable": 1 + rng.below(2), "selector": {"matchLabels": {"app": name}}});

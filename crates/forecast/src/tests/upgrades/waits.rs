@@ -48,7 +48,7 @@ fn pinned_pod_and_command_wait_for_the_load_balancers() {
         with_local_service(exposed().workload(WorkloadKind::DaemonSet, "ingress", nodes))
     };
     let handover = exposed().web(&[1]).with(|facts| {
-        facts.workloads[0].standalone = Some(Ok(DETACH));
+        facts.workloads[0].drain_command = Some(Ok(DETACH));
         facts.pods[0].grace_seconds = 5;
     });
     let table = vec![

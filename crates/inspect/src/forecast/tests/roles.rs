@@ -214,7 +214,11 @@ fn role_is_a_service_for_some_pods_of_which_one_is_ready() {
         service("none", &json!({ROLE: "unhealthy"})),
     ]);
 
-    let facts = facts_for(cluster(&objects), None, Some(EvictionClient::standalone()));
+    let facts = facts_for(
+        cluster(&objects),
+        None,
+        Some(EvictionClient::drain_command()),
+    );
     let names: Vec<&str> = facts
         .role_services
         .iter()

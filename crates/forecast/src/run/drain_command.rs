@@ -25,7 +25,7 @@ use crate::report::{Handovers, PlannedHandover, PlannedPod, PodOutcome, Workload
 
 /// The nodes that `belay drain` has in progress, and its plan so far. It remains empty for any other client.
 #[derive(Default)]
-pub(super) struct StandaloneState {
+pub(super) struct DrainCommandState {
     /// The nodes in progress of `belay drain --exec`.
     pub(super) maintenances: BTreeMap<NodeIndex, Maintenance>,
     /// The nodes that a real run is draining or maintaining. Their drains are not simulated.
@@ -38,7 +38,7 @@ pub(super) struct StandaloneState {
 impl Run<'_> {
     /// Returns the handover of `belay drain`, or otherwise that of the webhook.
     pub(super) fn handover_of(&self, pod: PodIndex) -> Option<HandoverFacts> {
-        match &self.inventory.workload_of(pod).standalone {
+        match &self.inventory.workload_of(pod).drain_command {
             Some(Ok(handover)) if self.phase(pod) == Some(DeparturePhase::Detached) => {
                 Some(*handover)
             }
@@ -74,8 +74,8 @@ impl Run<'_> {
         }
     }
 
-    /// Decides how each pod leaves a node whose drain starts. [`Self::advance_standalone`] then takes the steps.
-    pub(super) fn start_standalone(&mut self, node: NodeIndex, pods: Vec<PodIndex>) {
+    /// Decides how each pod leaves a node whose drain starts. [`Self::advance_drain_command`] then takes the steps.
+    pub(super) fn start_drain_command(&mut self, node: NodeIndex, pods: Vec<PodIndex>) {
         let inventory = self.inventory;
         if pods.iter().any(|pod| inventory.pod(*pod).is_left_detached) {
             self.retry_backlog(true);
@@ -101,7 +101,7 @@ impl Run<'_> {
 
     /// Takes every step that is due. Returns whether a pod still waits for its turn.
     /// `is_stalled` means that the awaited replacements never become available.
-    pub(super) fn advance_standalone(&mut self, node: NodeIndex, mut is_stalled: bool) -> bool {
+    pub(super) fn advance_drain_command(&mut self, node: NodeIndex, mut is_stalled: bool) -> bool {
         loop {
             self.omit_failed_handovers(node);
             self.decide_exclusion(node);
@@ -197,7 +197,7 @@ impl Run<'_> {
     /// Lets `belay drain` notice when a pod that has just become ready is available.
     pub(super) fn schedule_availability(&mut self, pod: PodIndex) {
         let seconds = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
-        if seconds > 0 && self.inventory.is_standalone {
+        if seconds > 0 && self.inventory.is_drain_command {
             self.schedule(self.now + seconds, pod, EventKind::Available);
         }
     }
@@ -270,7 +270,7 @@ impl Run<'_> {
 
         self.confirm_pre_pulls(node, &planned);
         planned.sort_by(|one, other| one.pod.cmp(&other.pod));
-        self.standalone.handovers.planned.extend(planned);
+        self.drain_command.handovers.planned.extend(planned);
     }
 
     /// Records what the command must know about a pod of the first node.
@@ -280,7 +280,10 @@ impl Run<'_> {
 
         let is_stranded = !matches!(self.replica(pod).stage, Stage::Bound(_) | Stage::Absent);
         if is_stranded {
-            self.standalone.handovers.stranded.insert(workload.clone());
+            self.drain_command
+                .handovers
+                .stranded
+                .insert(workload.clone());
         }
 
         let planned = PlannedPod {
@@ -288,7 +291,7 @@ impl Run<'_> {
             rules,
             is_replaced: inventory.is_replaced(pod) || inventory.is_detached(pod),
         };
-        self.standalone
+        self.drain_command
             .handovers
             .pods
             .insert(inventory.pod_name(pod), planned);
@@ -296,7 +299,7 @@ impl Run<'_> {
 
     /// Records why the pod gets no handover, unless its workload already has a cause.
     fn note_obstacle(&mut self, pod: PodIndex, why: String) {
-        self.standalone
+        self.drain_command
             .handovers
             .obstacles
             .entry(self.inventory.workload_of(pod).id())

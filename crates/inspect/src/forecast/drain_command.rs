@@ -41,12 +41,12 @@ impl WorkloadPods {
 }
 
 #[derive(Default)]
-pub(super) struct Standalone {
+pub(super) struct DrainCommand {
     ignored_namespaces: HashSet<String>,
     by_workload: BTreeMap<WorkloadIndex, WorkloadPods>,
 }
 
-impl Standalone {
+impl DrainCommand {
     pub(super) fn add_namespace(&mut self, namespace: &Meta) {
         if is_ignored(&namespace.labels) {
             self.ignored_namespaces.insert(namespace.name.clone());
@@ -69,7 +69,7 @@ impl Standalone {
         }
     }
 
-    /// Sets [`belay_forecast::Workload::standalone`] for each Deployment, and marks the pods that an earlier run has
+    /// Sets [`belay_forecast::Workload::drain_command`] for each Deployment, and marks the pods that an earlier run has
     /// detached, and their replacements.
     pub(super) fn apply(
         self,
@@ -88,9 +88,9 @@ impl Standalone {
             let handover = if self.ignored_namespaces.contains(&workload.namespace) {
                 Err("its namespace has the label belay.dev/ignore".to_owned())
             } else {
-                handovers.standalone(WorkloadIndex(position), workload, installation, claims)
+                handovers.drain_command(WorkloadIndex(position), workload, installation, claims)
             };
-            workload.standalone = Some(handover);
+            workload.drain_command = Some(handover);
         }
 
         // The command hands these pods over itself, because it stops instead of giving up a stalled handover.

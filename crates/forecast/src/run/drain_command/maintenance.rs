@@ -38,7 +38,7 @@ impl Maintenance {
 impl Run<'_> {
     /// Returns the next second in which a node's wait ends.
     pub(super) fn next_maintenance_change(&self) -> Option<u64> {
-        self.standalone
+        self.drain_command
             .maintenances
             .values()
             .filter_map(|phase| phase.end())
@@ -49,7 +49,7 @@ impl Run<'_> {
     /// Starts the command, which stops the pods that `--pod-selector` has left on the node.
     pub(super) fn start_maintenance(&mut self, node: NodeIndex, seconds: u64) {
         let until = self.now + seconds;
-        self.standalone
+        self.drain_command
             .maintenances
             .insert(node, Maintenance::Running { until });
         self.check_control_plane(node);
@@ -85,7 +85,7 @@ impl Run<'_> {
     pub(super) fn return_nodes(&mut self) -> bool {
         let inventory = self.inventory;
         let nodes: Vec<NodeIndex> = self
-            .standalone
+            .drain_command
             .maintenances
             .iter()
             .filter(
@@ -100,7 +100,7 @@ impl Run<'_> {
         let mut residents = Vec::new();
         for node in &nodes {
             let until = self.now + self.recovery_seconds(*node);
-            self.standalone
+            self.drain_command
                 .maintenances
                 .insert(*node, Maintenance::Recovering { until });
             residents.extend(self.state.pods_on(*node));
@@ -132,10 +132,10 @@ impl Run<'_> {
 
     /// Finishes the nodes that have recovered. Returns whether there is one.
     pub(super) fn finish_nodes(&mut self) -> bool {
-        let before = self.standalone.maintenances.len();
-        self.standalone.maintenances.retain(
+        let before = self.drain_command.maintenances.len();
+        self.drain_command.maintenances.retain(
             |_, phase| !matches!(phase, Maintenance::Recovering { until } if *until <= self.now),
         );
-        self.standalone.maintenances.len() < before
+        self.drain_command.maintenances.len() < before
     }
 }

@@ -10,8 +10,8 @@ use belay_simulate::drain::BudgetIndex;
 use super::opt_in_notes::opt_in_advice;
 use super::trial::spread_constraint;
 use super::{BudgetField, Change};
+use crate::advice::{comment, safe};
 use crate::facts::{Autoscaler, OPT_IN, Workload};
-use crate::fixes::{comment, safe};
 use crate::inventory::Inventory;
 
 const BUDGET: ObjectType = ObjectType {

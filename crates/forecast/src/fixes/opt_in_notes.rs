@@ -2,8 +2,8 @@
 
 use belay_decide::policy::HANDOVER_ANNOTATION;
 
+use crate::advice;
 use crate::facts::OPT_IN;
-use crate::fixes;
 use crate::inventory::Inventory;
 use crate::report::BelayState;
 
@@ -23,13 +23,13 @@ pub(super) fn opt_in_advice(inventory: &Inventory<'_>, index: usize) -> Option<S
         return None;
     }
 
-    let risk = fixes::risk_of_second_replica(inventory, index)?;
+    let risk = advice::risk_of_second_replica(inventory, index)?;
     let webhook = if inventory.belay == BelayState::NotInstalled {
         " install the Belay webhook, and"
     } else {
         ""
     };
-    Some(fixes::comment(&format!(
+    Some(advice::comment(&format!(
         "{risk} If two copies can overlap as in a rollout,{webhook} add the annotation {HANDOVER_ANNOTATION}={OPT_IN}."
     )))
 }

@@ -85,7 +85,7 @@ impl Run<'_> {
         if self.is_handed_over_by_webhook(pod) {
             return Handover::ByWebhook;
         }
-        let Some(verdict) = &inventory.workload_of(pod).standalone else {
+        let Some(verdict) = &inventory.workload_of(pod).drain_command else {
             return Handover::Never;
         };
         if inventory.is_detached(pod) {

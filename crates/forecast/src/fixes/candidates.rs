@@ -10,9 +10,9 @@ use belay_simulate::drain::{BudgetIndex, PodIndex};
 
 use super::overlaps::{Overlaps, required_pods};
 use super::{BudgetField, Change};
+use crate::advice::{evidence_for_second_replica, risk_of_second_replica};
 use crate::facts::{Facts, Workload, WorkloadKind};
 use crate::findings::SHORTAGES;
-use crate::fixes::{evidence_for_second_replica, risk_of_second_replica};
 use crate::inventory::Inventory;
 use crate::query::{OutageScope, Query};
 use crate::report::{BelayState, FindingReason};

@@ -27,7 +27,7 @@ impl Run<'_> {
                 .iter()
                 .filter(|pod| self.will_serve(**pod))
                 .map(|pod| inventory.workload_of(*pod).id());
-            self.standalone
+            self.drain_command
                 .pre_pull_candidates
                 .insert(node, workloads.collect());
         } else if !restarting.is_empty() {
@@ -39,7 +39,7 @@ impl Run<'_> {
     /// happens if a pod that left earlier has freed its quota.
     pub(super) fn confirm_pre_pulls(&mut self, node: NodeIndex, handovers: &[PlannedHandover]) {
         let mut workloads = self
-            .standalone
+            .drain_command
             .pre_pull_candidates
             .remove(&node)
             .unwrap_or_default();
@@ -50,13 +50,13 @@ impl Run<'_> {
                 .first()
                 .is_some_and(|first| first.name == handover.node);
             if is_first_node {
-                self.standalone
+                self.drain_command
                     .handovers
                     .pre_pulls
                     .retain(|pre_pull| pre_pull.workload != handover.workload);
             }
         }
-        self.standalone.handovers.pre_pulled.extend(workloads);
+        self.drain_command.handovers.pre_pulled.extend(workloads);
     }
 
     /// Returns whether the pod's workload has no ready pod until the replacement has started on another node. An
@@ -96,7 +96,7 @@ impl Run<'_> {
     fn choose_targets(&mut self, node: NodeIndex, restarting: &[PodIndex]) {
         let inventory = self.inventory;
         let mut moving = Vec::new();
-        for &source in self.standalone.nodes_in_progress.iter().chain([&node]) {
+        for &source in self.drain_command.nodes_in_progress.iter().chain([&node]) {
             let pods = self.state.pods_on(source).into_iter();
             moving.extend(pods.filter(|pod| self.must_move(*pod, source)));
         }
@@ -119,14 +119,14 @@ impl Run<'_> {
             let targets = self.check_capacity(pod, &nodes, &additional);
             if targets.is_ok() && self.will_serve(pod) {
                 additional.push(pod);
-                self.standalone
+                self.drain_command
                     .pre_pull_candidates
                     .entry(node)
                     .or_default()
                     .insert(workload.id());
             }
 
-            self.standalone.handovers.pre_pulls.push(PlannedPrePull {
+            self.drain_command.handovers.pre_pulls.push(PlannedPrePull {
                 pod: inventory.pod_name(pod),
                 workload: workload.id(),
                 has_newer_template: workload.is_stateful_set() && inventory.updated(pod).is_some(),

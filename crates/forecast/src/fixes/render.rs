@@ -7,8 +7,8 @@ use belay_simulate::drain::BudgetIndex;
 
 use super::opt_in_notes::{TWO_COPIES, handover_notes, opt_in_advice};
 use super::{BudgetField, Change, NEW_MAX_UNAVAILABLE, manifest};
+use crate::advice::{self, safe};
 use crate::facts::OPT_IN;
-use crate::fixes::{self, safe};
 use crate::inventory::Inventory;
 use crate::report::{BelayState, OptIn};
 
@@ -115,7 +115,7 @@ impl Change {
     fn note(&self, inventory: &Inventory<'_>) -> Option<String> {
         match self {
             Self::AddReplica { workload } => {
-                fixes::evidence_for_second_replica(inventory, *workload).map(fixes::comment)
+                advice::evidence_for_second_replica(inventory, *workload).map(advice::comment)
             }
             Self::AllowRestart { .. } => Some(STOPS_ONLY_POD.to_owned()),
             Self::Spread { workload, .. } if inventory.workloads[*workload].is_stateful_set() => {
@@ -135,7 +135,7 @@ impl Change {
                 let command = self.command(inventory)?;
                 Some(format!(
                     "# Also run:\n{}",
-                    fixes::without_commands(&command)
+                    advice::without_commands(&command)
                 ))
             }
         }
@@ -165,7 +165,7 @@ fn await_job(inventory: &Inventory<'_>, workload: usize) -> String {
     let CommandTarget {
         namespace, name, ..
     } = CommandTarget::new(inventory, workload);
-    let advice = fixes::job_interrupted(inventory, workload, false);
+    let advice = advice::job_interrupted(inventory, workload, false);
     format!(
         "{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h"
     )

@@ -31,13 +31,13 @@ pub(crate) struct NodeDelay {
 
 impl Run<'_> {
     /// Drains the nodes. `maintenance` is the duration of `--exec` in seconds, or `None` without that flag.
-    pub(crate) fn drain_standalone(
+    pub(crate) fn simulate_drain_command(
         &mut self,
         client: &ClientSettings,
         order: &NodeOrder,
         maintenance: Option<u64>,
     ) -> DrainTimes {
-        self.prepare_standalone(client, maintenance);
+        self.prepare_drain_command(client, maintenance);
         self.drain_in_order(client, order, maintenance);
         self.finish_drains()
     }
@@ -49,7 +49,7 @@ impl Run<'_> {
         progress: &Progress,
         maintenance: Option<u64>,
     ) -> Result<DrainTimes, NodeDelay> {
-        self.prepare_standalone(client, maintenance);
+        self.prepare_drain_command(client, maintenance);
 
         let inventory = self.inventory;
         let (mut in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) = inventory
@@ -61,7 +61,9 @@ impl Run<'_> {
         for node in &in_progress {
             self.state.cordon(*node);
         }
-        self.standalone.nodes_in_progress.clone_from(&in_progress);
+        self.drain_command
+            .nodes_in_progress
+            .clone_from(&in_progress);
 
         let mut missing = BTreeMap::new();
         for (index, workload) in inventory.workloads.iter().enumerate() {
@@ -166,7 +168,7 @@ impl Run<'_> {
 
     /// Prepares the run, and cordons all targets if there is no maintenance. Pending pods of the input that fit only on
     /// a cordoned target are not reported, because the command forecasts again after its own cordons.
-    fn prepare_standalone(&mut self, client: &ClientSettings, maintenance: Option<u64>) {
+    fn prepare_drain_command(&mut self, client: &ClientSettings, maintenance: Option<u64>) {
         self.drains.is_racing = client.parallel > 1;
         self.findings.is_maintenance_counted = maintenance.is_some_and(|seconds| seconds > 0);
         self.continue_input();
@@ -194,7 +196,7 @@ impl Run<'_> {
 
         while !(queue.is_empty()
             && self.drains.active.is_empty()
-            && self.standalone.maintenances.is_empty())
+            && self.drain_command.maintenances.is_empty())
         {
             let has_drain_ended = self.end_drains(is_idle, maintenance);
             let has_node_returned = self.return_nodes();
@@ -214,7 +216,7 @@ impl Run<'_> {
             }
 
             let in_progress: Vec<NodeIndex> = match maintenance {
-                Some(_) => self.standalone.maintenances.keys().copied().collect(),
+                Some(_) => self.drain_command.maintenances.keys().copied().collect(),
                 None => self.drains.active.keys().copied().collect(),
             };
             let window = Window {
@@ -253,7 +255,7 @@ impl Run<'_> {
         // The command observes readiness, so fast terminations cannot make this drain overlap earlier startups.
         self.shortages.fast_clock.advance_to(self.now);
         if has_maintenance {
-            self.standalone
+            self.drain_command
                 .maintenances
                 .insert(node, Maintenance::Serving);
         }

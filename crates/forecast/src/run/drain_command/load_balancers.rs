@@ -12,7 +12,7 @@ use crate::run::health::Stage;
 impl Run<'_> {
     /// Returns whether the node's pinned pods and its command must still wait.
     pub(super) fn awaits_load_balancers(&self, node: NodeIndex) -> bool {
-        match self.standalone.maintenances.get(&node) {
+        match self.drain_command.maintenances.get(&node) {
             Some(Maintenance::Serving) => true,
             Some(Maintenance::Deregistering { until }) => self.now < *until,
             Some(Maintenance::Running { .. } | Maintenance::Recovering { .. }) | None => false,
@@ -21,7 +21,7 @@ impl Run<'_> {
 
     /// Starts the node's wait for its load balancers, if that is due.
     pub(super) fn decide_exclusion(&mut self, node: NodeIndex) {
-        if self.standalone.maintenances.get(&node) != Some(&Maintenance::Serving) {
+        if self.drain_command.maintenances.get(&node) != Some(&Maintenance::Serving) {
             return;
         }
 
@@ -36,7 +36,7 @@ impl Run<'_> {
             Exclusion::Skip => self.now,
             Exclusion::Label(wait) => self.now + wait.unsigned_abs().as_secs(),
         };
-        self.standalone
+        self.drain_command
             .maintenances
             .insert(node, Maintenance::Deregistering { until });
     }
@@ -44,7 +44,7 @@ impl Run<'_> {
     fn traffic(&self, node: NodeIndex) -> Traffic {
         let facts = &self.inventory.load_balancers;
         let targets_in_progress = self
-            .standalone
+            .drain_command
             .maintenances
             .keys()
             .filter(|other| self.is_load_balancer_target(**other))
@@ -84,7 +84,8 @@ impl Run<'_> {
         }
 
         let takes_traffic = |host: &NodeIndex| {
-            !self.standalone.maintenances.contains_key(host) && self.is_load_balancer_target(*host)
+            !self.drain_command.maintenances.contains_key(host)
+                && self.is_load_balancer_target(*host)
         };
         if !hosts.contains(&node) {
             LocalEndpoints::None

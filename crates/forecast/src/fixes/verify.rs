@@ -13,7 +13,7 @@ use super::candidates::{Candidates, Fix};
 use super::overlaps::Overlaps;
 use super::render::{alternative, opt_in, render, title};
 use super::trial::{Outcome, Trial};
-use crate::fixes::comment;
+use crate::advice::comment;
 use crate::inventory::Inventory;
 use crate::report::{Finding, FindingReason, Forecast, Severity};
 
@@ -91,7 +91,7 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
 fn try_default_policy(trial: &Trial<'_>, findings: &mut [Finding]) -> Result<(), NotFound> {
     // The author of a manifest cannot set Belay's values, and `belay drain` does not need them.
     let inventory = trial.original;
-    if inventory.has_manifests() || trial.facts.is_standalone {
+    if inventory.has_manifests() || trial.facts.is_drain_command {
         return Ok(());
     }
 
@@ -183,7 +183,7 @@ fn mark_preventable(finding: &mut Finding, inventory: &Inventory<'_>) {
     finding.impact.is_preventable =
         finding.opt_in.is_some() || inventory.workloads[workload].has_opted_in;
     finding.impact.is_preventable_by_drain =
-        matches!(inventory.workloads[workload].standalone, Some(Ok(_)));
+        matches!(inventory.workloads[workload].drain_command, Some(Ok(_)));
 }
 
 /// The state of the search for fixes that pass.
