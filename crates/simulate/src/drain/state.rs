@@ -160,15 +160,15 @@ impl<'a> DrainState<'a> {
 
     /// Like [`Self::place`], but for a handover, in which the old pod keeps running.
     pub fn place_alongside(&mut self, pod: PodIndex) -> Option<Placed> {
-        let (placement, is_only_choice) = self.placer.place(pod.id())?;
-        let (node, is_launched) = match placement {
+        let placement = self.placer.place(pod.id())?;
+        let (node, is_launched) = match placement.assignment {
             Assignment::Node(id) => (NodeIndex::from_id(id), false),
             Assignment::NewNode(index) => (self.add_to_launched_node(pod, index), true),
         };
 
         Some(Placed {
             node,
-            is_only_choice,
+            is_only_choice: placement.is_only_choice,
             is_launched,
         })
     }

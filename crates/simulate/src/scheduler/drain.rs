@@ -4,18 +4,21 @@
 //!
 //! [`Placer`] has one module for each job:
 //!
-//! - `choice` picks the node for a replacement, and `occupancy` binds and removes pods.
+//! - `feasible` finds the nodes that allow a replacement, and `choice` picks one.
+//! - `occupancy` binds and removes pods, and `trial` does so temporarily.
 //! - `preemption` finds victims for a replacement that fits nowhere, and `refusal` explains why it does not fit.
 //! - `anchors` finds the pods that a pod's affinity depends on, and `restarts` picks the nodes for pre-pulls.
 //! - `misfits` checks whether pods fit one node if it is empty.
 
 mod anchors;
 mod choice;
+mod feasible;
 mod misfits;
 mod occupancy;
 mod preemption;
 mod refusal;
 mod restarts;
+mod trial;
 
 use std::cell::OnceCell;
 
