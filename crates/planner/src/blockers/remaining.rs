@@ -58,8 +58,9 @@ pub(crate) fn explain(
     remaining
 }
 
-/// Returns the `kept` nodes that have no cheaper alternative on their own, and whose budget can prevent every merge.
-pub(crate) fn unmerged(
+/// Returns the `kept` nodes that have no cheaper alternative on their own, each with the budget that can prevent every
+/// merge with another node.
+pub(crate) fn merge_limits(
     cluster: &Cluster,
     options: &PlanOptions,
     kept: &[(NodeId, Blocker)],

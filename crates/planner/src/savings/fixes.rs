@@ -1,4 +1,7 @@
 //! Groups the remaining nodes by fix, and estimates what each fix would save.
+//!
+//! A *merge* replaces several nodes with fewer. A disruption budget that allows one node at a time is no node's blocker,
+//! but it prevents every merge. Such a budget is reported only if a merge would save money.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +11,7 @@ use belay_simulate::model::Cluster;
 use belay_simulate::scheduler::{PlacementLimits, Simulator};
 
 use super::optimize::estimate;
-use crate::blockers::remaining::unmerged;
+use crate::blockers::remaining::merge_limits;
 use crate::blockers::{Blocker, Blockers, Fix, NodePartition};
 use crate::budget::Horizon;
 use crate::candidate::Candidate;
@@ -27,8 +30,15 @@ struct FixGroup<'a> {
     first: &'a Blocker,
     fix: &'a Fix,
     nodes: Vec<NodeId>,
-    /// Only an estimate shows whether the blocker costs anything.
-    needs_savings: bool,
+    effect: Effect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// The blocker is the reason why each of the nodes remains.
+    KeepsNodes,
+    /// The blocker only keeps the nodes from being removed together.
+    PreventsMerge,
 }
 
 impl FixGroup<'_> {
@@ -47,15 +57,12 @@ pub(super) fn blocker_reports(
     remaining: &[(NodeId, Blocker)],
     has_time: &mut dyn FnMut() -> bool,
 ) -> Vec<BlockerReport> {
-    let unmerged = unmerged(cluster, options, remaining);
-    let mut merges = group_by_fix(&unmerged);
-    merges.retain(|group| group.nodes.len() > 1);
-    for group in &mut merges {
-        group.needs_savings = true;
-    }
+    let limited_nodes = merge_limits(cluster, options, remaining);
+    let mut prevented_merges = group_by_fix(&limited_nodes, Effect::PreventsMerge);
+    prevented_merges.retain(|group| group.nodes.len() > 1);
 
-    let mut groups = group_by_fix(remaining);
-    groups.append(&mut merges);
+    let mut groups = group_by_fix(remaining, Effect::KeepsNodes);
+    groups.append(&mut prevented_merges);
     groups.sort_by(|one, other| other.cost(cluster).total_cmp(&one.cost(cluster)));
 
     let mut reports = Vec::new();
@@ -69,7 +76,7 @@ pub(super) fn blocker_reports(
             }
         }
 
-        if group.needs_savings && savings_per_hour.is_none() {
+        if group.effect == Effect::PreventsMerge && savings_per_hour.is_none() {
             continue;
         }
         reports.push(BlockerReport {
@@ -89,7 +96,7 @@ pub(super) fn blocker_reports(
 }
 
 /// Omits the nodes whose blocker has no fix.
-fn group_by_fix(remaining: &[(NodeId, Blocker)]) -> Vec<FixGroup<'_>> {
+fn group_by_fix(remaining: &[(NodeId, Blocker)], effect: Effect) -> Vec<FixGroup<'_>> {
     let mut groups: BTreeMap<(Reason, &Fix), FixGroup<'_>> = BTreeMap::new();
     for (node, blocker) in remaining {
         let Some(fix) = &blocker.fix else {
@@ -99,7 +106,7 @@ fn group_by_fix(remaining: &[(NodeId, Blocker)]) -> Vec<FixGroup<'_>> {
             first: blocker,
             fix,
             nodes: Vec::new(),
-            needs_savings: false,
+            effect,
         });
         group.nodes.push(*node);
     }
@@ -134,7 +141,7 @@ fn savings_after_fix(
 
     let empty_price: f64 = empty.iter().filter_map(|candidate| candidate.price).sum();
     let savings = empty_price + estimate(cluster, options, &in_use, &empty, has_time);
-    if savings <= 0.0 && group.needs_savings {
+    if savings <= 0.0 && group.effect == Effect::PreventsMerge {
         return best_merge(cluster, options, &in_use, has_time);
     }
     savings
