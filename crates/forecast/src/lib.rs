@@ -47,8 +47,9 @@ pub use fixes::handover_notes;
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
-    AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Estimate, Finding,
-    FindingReason, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary, Location,
-    LongestWait, MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover,
-    PlannedPod, PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
+    AddressSource, BelayState, BudgetOverrides, ClientSettings, Course, Estimate, FasterRun,
+    Finding, FindingReason, Forecast, ForecastResult, Handovers, Harm, Impact, InputSummary,
+    Location, LongestWait, MissingPods, NodeForecast, NodeResult, NodeSchedule, OptIn,
+    PlannedHandover, PlannedPod, PlannedPrePull, PodForecast, PodOutcome, ReadyPods, Role,
+    Severity, WorkloadId,
 };

@@ -13,7 +13,7 @@ use belay_simulate::drain::{DrainState, NodeIndex, PodIndex};
 use crate::estimates::{Exits, Timing};
 use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection};
-use crate::report::{Finding, Forecast, Harm, NodeForecast, NodeResult, Severity};
+use crate::report::{FasterRun, Finding, Forecast, Harm, NodeForecast, NodeResult, Severity};
 use crate::run::NodeOrder;
 use crate::simulation::forecast_drains;
 
@@ -158,15 +158,14 @@ fn rank(inventory: &Inventory<'_>, name: &String, mut pods: Vec<PodIndex>) -> Ra
 }
 
 /// Tries twice the requested `--parallel`, or a quarter of the nodes if that is more, but at most all nodes. Returns
-/// that value, and the seconds that it is expected to save. Returns `None` unless it saves more than a fifth of the time,
-/// with a result that is [no worse](is_no_worse).
+/// `None` unless that saves more than a fifth of the time, with a result that is [no worse](is_no_worse).
 pub(crate) fn faster(
     inventory: &Inventory<'_>,
     timing: &Timing,
     drain: &Drain,
     order: &NodeOrder,
     current: &Forecast,
-) -> Option<(u32, u64)> {
+) -> Option<FasterRun> {
     let nodes = order.queue.len() as u32;
     let requested = drain.parallel?.round_up(nodes);
     let higher = requested
@@ -190,7 +189,10 @@ pub(crate) fn faster(
 
     let forecast = simulate(timing);
     let is_safe = forecast.result == current.result && is_no_worse(&forecast, current);
-    is_safe.then_some((higher, before - after))
+    is_safe.then_some(FasterRun {
+        parallel: higher,
+        saved_seconds: before - after,
+    })
 }
 
 /// Returns whether no finding is new or worse, for example by a longer or an additional outage. Ignores warnings.

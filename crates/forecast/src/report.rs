@@ -22,7 +22,7 @@ pub use self::handovers::{
 };
 pub use self::impact::{Course, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
-pub use self::node_schedule::NodeSchedule;
+pub use self::node_schedule::{FasterRun, NodeSchedule};
 pub use self::workload_id::WorkloadId;
 
 /// The longest wait for a pod that the result does not point out.

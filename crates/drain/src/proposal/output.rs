@@ -232,8 +232,9 @@ impl Proposal {
             &format!("With at most {limit} at a time, the run takes {length}{excluded}."),
         );
 
-        if let Some((parallel, saved)) = forecast.schedule.faster {
-            let saved = duration(saved);
+        if let Some(faster) = forecast.schedule.faster {
+            let parallel = faster.parallel;
+            let saved = duration(faster.saved_seconds);
             page.paragraph(
                 0,
                 &format!("--parallel {parallel} is equally safe, and saves about {saved}."),

@@ -232,6 +232,7 @@ fn higher_limit_is_suggested_only_if_it_saves_time() {
         )
         .schedule
         .faster
+        .map(|faster| (faster.parallel, faster.saved_seconds))
     };
     let independent = (1..=8).fold(Cluster::new(8), |cluster, node| {
         pinned_members(cluster, &[node])

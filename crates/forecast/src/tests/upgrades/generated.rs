@@ -183,7 +183,7 @@ fn higher_limit_is_suggested_only_if_no_workload_is_worse_off() {
         let problems = regressions(seed, &run(cluster, upgrade(2)), &serial);
 
         harmful += usize::from(!problems.is_empty());
-        if let Some((limit, _)) = serial.schedule.faster {
+        if let Some(limit) = serial.schedule.faster.map(|faster| faster.parallel) {
             assert_eq!(limit, 2, "seed {seed}");
             assert!(problems.is_empty(), "{}", problems.join("\n"));
             suggested += 1;
