@@ -24,7 +24,6 @@ use serde_json::Value as Json;
 
 use super::action::regarding;
 use super::undo::{clear_nominations, leftovers, undo};
-use super::view::DRAIN_TIMEOUT;
 use super::{
     Action, Clearance, Execution, NodeClaimView, NodeView, ObservedState, PodMove, Reason,
     Replacement, Source, Step, Withdrawal,
@@ -518,7 +517,7 @@ impl Command<'_> {
     }
 
     /// Waits for the drain and the steering after all sources have been deleted, then finishes the command. Stops
-    /// waiting after [`DRAIN_TIMEOUT`], or if the mode is no longer `Execute`.
+    /// waiting once [`ObservedState::is_draining`] is false, or if the mode is no longer `Execute`.
     fn await_drain(&self) -> Next {
         let Input {
             observed,

@@ -6,7 +6,7 @@ use super::{Execution, PodView, Source, Withdrawal};
 use crate::view::ObjectRef;
 
 /// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
-pub(super) const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
+const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
 /// The record, and the nodes and NodeClaims that it lists or that have Belay's taint or label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
