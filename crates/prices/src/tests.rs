@@ -83,7 +83,10 @@ fn invalid_file_is_rejected() {
             r#"[{"name": "a", "offerings": [{"Price": 1}], "allocatable": {"cpu": "-1"}}]"#,
             "has a negative amount",
         ),
-        (r#"[{"offerings": []}]"#, "line 1: missing field `name`"),
+        (
+            r#"[{"offerings": []}]"#,
+            "line 1: [0]: missing field `name`",
+        ),
         (
             r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#,
             "instance type \"a\" has a negative or non-finite price",
@@ -106,7 +109,7 @@ fn invalid_file_is_rejected() {
         ),
         (
             r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#,
-            "line 1: missing field `driver`",
+            "line 1: [0].resourceSlices[0]: missing field `driver`",
         ),
     ];
     for (text, expected) in table {
@@ -364,7 +367,7 @@ fn errors_give_line_cause_and_example() {
         ),
         (
             "- name: a\n  offerings:\n  - Price: 1\n    Requirements:\n    - key: b\n",
-            "line 5: missing field `operator`",
+            "line 5: [0].offerings[0].Requirements[0]: missing field `operator`",
         ),
     ];
     for (text, expected) in table {

@@ -100,7 +100,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
                 .into(),
         ),
         (
-            LIST.replacen(": ", ":\u{a0}", 1),
+            "apiVersion:\u{a0}v1\n".into(),
             ", line 1: found a no-break space (U+00A0) instead of a space, possibly copied from a web page; fix the \
              input, or export it again"
                 .into(),

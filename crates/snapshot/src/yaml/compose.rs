@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use belay_objects::OPTIONAL_FIELDS;
 use serde_json::{Map, Number, Value};
 use serde_saphyr::granit_parser::{Event, Options, Parser, ScalarStyle, StrInput};
 
@@ -70,7 +71,9 @@ impl Entries {
     }
 
     fn rejects(&self, key: &str) -> bool {
-        self.repeated_field == RepeatedField::IsError && self.own.contains_key(key)
+        self.repeated_field == RepeatedField::IsError
+            && self.own.contains_key(key)
+            && !OPTIONAL_FIELDS.contains(&key)
     }
 
     pub(super) fn into_map(mut self) -> Map<String, Value> {
