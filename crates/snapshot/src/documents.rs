@@ -234,7 +234,7 @@ fn whole_document_may_accept(cause: &Cause, syntax: Syntax) -> bool {
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Cause::Truncated(_) => syntax == Syntax::Flow,
         // kubectl accepts a value in quotes or brackets that continues on an unindented line, which can have any text.
-        Cause::StrayLine => syntax == Syntax::Block,
+        Cause::StrayLine | Cause::Failure(_) => syntax == Syntax::Block,
         _ => false,
     }
 }

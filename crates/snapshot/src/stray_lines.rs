@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::error::{Cause, TAB};
 use super::yaml::whitespace_problem;
 
-/// The keys with which kubectl, Helm and shells start a message.
-const MESSAGE_KEYS: [&[u8]; 6] = [b"error", b"Error", b"Warning", b"bash", b"sh", b"zsh"];
+/// The keys with which kubectl, Helm and shells start an error message.
+const ERROR_KEYS: [&[u8]; 5] = [b"error", b"Error", b"bash", b"sh", b"zsh"];
 
 /// Returns an error unless the unindented line can be part of a document.
 pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
@@ -29,6 +29,10 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     if is_entry && !is_message(key.trim_ascii_end()) {
         return None;
     }
+    if is_entry && ERROR_KEYS.contains(&key) {
+        // The rest of the message can quote a secret.
+        return Some(Cause::Failure(format!("{}: …", key.escape_ascii())));
+    }
 
     let problem = whitespace_problem(&String::from_utf8_lossy(line));
     Some(problem.map_or(Cause::StrayLine, |problem| {
@@ -39,7 +43,7 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
 /// Returns whether the key starts a message. Many messages are valid YAML, so the parser would not report that an export
 /// has failed.
 fn is_message(key: &[u8]) -> bool {
-    key.contains(&b' ') || MESSAGE_KEYS.contains(&key)
+    key.contains(&b' ') || key == b"Warning" || ERROR_KEYS.contains(&key)
 }
 
 /// Returns whether the parser has read a message, such as `error: forbidden`, as an entry of this object.

@@ -34,7 +34,11 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ("$ kubectl get nodes -o yaml\n".into(), stray_line_error(1)),
         (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), stray_line_error(1)),
         (format!("{LIST}$ \n"), stray_line_error(7)),
-        (format!("{LIST}zsh: killed\n"), stray_line_error(7)),
+        (
+            format!("{LIST}zsh: killed\n"),
+            ", line 7: input contains an error message instead of objects: \"zsh: …\"; fix that error and export it again"
+                .into(),
+        ),
         (
             format!("{LIST}Error from server (NotFound): nodepools not found\n"),
             stray_line_error(7),

@@ -184,7 +184,7 @@ fn source_without_readable_objects_is_rejected() {
     assert!(
         read_paths(&[&nodes, &failed])
             .unwrap_err()
-            .contains("failed.yaml, line 1: this line is not part")
+            .contains("failed.yaml, line 1: input contains an error")
     );
     assert_eq!(
         reasons(&read_paths(&[&nodes, &bad]).unwrap().1),

@@ -424,7 +424,7 @@ fn dump_passes_only_if_its_other_files_hide_no_object() {
         (
             "pdb.yaml",
             "Warning: v1 is deprecated\napiVersion: v1\nitems: []\nkind: List\n",
-            0,
+            1,
         ),
         ("nodepools.yaml", "", 0),
         ("poddisruptionbudgets.yaml", "", 1),
