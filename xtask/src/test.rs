@@ -19,7 +19,7 @@ use clap::Args;
 use self::binaries::Binaries;
 use self::runner::Runner;
 use self::selection::{Selected, Selection, SelectionArgs};
-use self::stages::{Stage, Work};
+use self::stages::{Stage, Tier, Work};
 use crate::{packages, workspace};
 
 #[derive(Args)]
@@ -32,7 +32,7 @@ pub(crate) struct TestArgs {
     /// Print the names of the selected stages, and do not run them. With --filter, these are the stages to search.
     #[arg(long)]
     list: bool,
-    /// Run this many stages concurrently. The default is three for every two cores, because the suites often wait.
+    /// Run this many stages concurrently. The default depends on the cores and on the stages.
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZero<usize>>,
 }
@@ -57,8 +57,9 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
             .filter(|selected| selected.is_whole())
             .map(|selected| selected.stage),
     )?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let jobs = args.jobs.map_or(cores + cores / 2, usize::from);
+    let jobs = args
+        .jobs
+        .map_or_else(|| default_jobs(&selected), usize::from);
     let runner = Runner::new(
         workspace::target_dir()?.join("xtask"),
         jobs,
@@ -87,6 +88,18 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
         anyhow::bail!("failed: {}", totals.failed_steps.join(", "));
     }
     leftover_check
+}
+
+/// The default suites often wait. Three of the others overload two cores, so that API requests time out.
+fn default_jobs(selected: &[Selected]) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let is_heavy =
+        |selected: &Selected| matches!(selected.stage.tier, Tier::Extended | Tier::Release);
+    if selected.iter().any(is_heavy) {
+        cores
+    } else {
+        cores + cores / 2
+    }
 }
 
 /// Checks what the stages need from the machine, so that a run fails or asks before it has spent much time.
