@@ -1,15 +1,15 @@
 //! A large synthetic cluster. Objects are generated as JSON, then parsed and projected as in the `belay` binary.
 
-use belay_cluster::cache::costs::{CostSink, DeletionCostCache, TeeSink};
-use belay_cluster::cache::index::{Index, IndexSink, ObservedNode};
-use belay_cluster::project;
-use belay_cluster::project::cost::CostExclusions;
-use belay_cluster::project::intern::Interner;
-use belay_cluster::watch::Sink as _;
-use belay_cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_decide::cost::Options;
-use belay_decide::cost::cluster::{Cluster, KnownPod};
-use belay_decide::view::PodView;
+use belay_cache::cache::costs::{CostSink, DeletionCostCache, TeeSink};
+use belay_cache::cache::index::{Index, IndexSink, ObservedNode};
+use belay_cache::project;
+use belay_cache::project::cost::CostExclusions;
+use belay_cache::project::intern::Interner;
+use belay_cache::watch::Sink as _;
+use belay_cache::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_holds::cost::Options;
+use belay_holds::cost::cluster::{Cluster, KnownPod};
+use belay_holds::view::PodView;
 use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

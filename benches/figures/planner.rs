@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use belay_cluster::cache::objects::Objects;
-use belay_cluster::watch::Sink as _;
+use belay_cache::cache::objects::Objects;
+use belay_cache::watch::Sink as _;
 use belay_objects::{Kind, Node, Options, Pod};
-use belay_plan_types::PlanOptions;
+use belay_plan::PlanOptions;
 use belay_planner::{plan, savings};
-use belay_simulate::Builder;
+use belay_scheduler::Builder;
 use serde_json::json;
 
 use crate::cluster::{Size, node_json, now, pod_json, populated_caches, read};

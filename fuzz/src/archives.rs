@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Write as _};
 
-use belay_snapshot::{Cluster, Progress, ReadError, RelatedKind, Source};
+use belay_input::{Cluster, Progress, ReadError, RelatedKind, Source};
 use flate2::write::GzEncoder;
 use zip::write::SimpleFileOptions;
 

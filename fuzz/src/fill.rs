@@ -1,18 +1,18 @@
 //! Populates the webhook's cache with one pod for each case that gets a different response.
 
-use belay_api::config::DeletionCost;
-use belay_cluster::cache::costs::DeletionCostCache;
-use belay_cluster::cache::index::{
+use belay_cache::cache::costs::DeletionCostCache;
+use belay_cache::cache::index::{
     BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, PolicyTarget,
 };
-use belay_cluster::clock::Clock;
-use belay_cluster::project;
-use belay_cluster::project::busy::OwnerFields;
-use belay_cluster::watch::Sink as _;
-use belay_cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_decide::cost::cluster::Cluster;
-use belay_decide::view::GroupKind;
-use belay_decide::view::handover::RECORDS_ANNOTATION;
+use belay_cache::clock::Clock;
+use belay_cache::project;
+use belay_cache::project::busy::OwnerFields;
+use belay_cache::watch::Sink as _;
+use belay_cache::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_holds::cost::cluster::Cluster;
+use belay_holds::view::GroupKind;
+use belay_holds::view::handover::RECORDS_ANNOTATION;
+use belay_resources::config::DeletionCost;
 use jiff::SignedDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -79,7 +79,7 @@ pub(crate) fn index(index: &Index) {
         &json!({ "app": "web" }),
     );
     sink.apply(project::pod(&read::<PodSubset>(victim), false));
-    let policy: belay_api::HandoverPolicy = read(json!({
+    let policy: belay_resources::HandoverPolicy = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
         "metadata": { "namespace": NAMESPACE, "name": "web", "uid": "h" }, "spec": { "targetRef": { "name": "web" } },
     }));
@@ -94,7 +94,7 @@ pub(crate) fn index(index: &Index) {
         uid,
         status: None,
     });
-    let hold: belay_api::EvictionHold = read(json!({
+    let hold: belay_resources::EvictionHold = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
         "metadata": { "namespace": NAMESPACE, "name": "web-d7f965486-ppzlz", "uid": "e" },
         "spec": {

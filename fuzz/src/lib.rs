@@ -21,11 +21,11 @@ mod stage;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use belay_api::config::Config;
-use belay_cluster::settings::Settings;
-use belay_decide::busy::expression::{Expression, Inputs};
+use belay_cache::settings::Settings;
+use belay_holds::busy::expression::{Expression, Inputs};
+use belay_input::Cluster;
 use belay_manifests::Manifests;
-use belay_snapshot::Cluster;
+use belay_resources::config::Config;
 use belay_testing::TempDir;
 use belay_webhook::review::{AdmissionResponse, Eviction, Review};
 use jiff::Timestamp;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use belay_input::{ReadError, karpenter_metrics};
 use belay_objects::{InstanceType, Quantity};
-use belay_snapshot::{ReadError, karpenter_metrics};
 
 use super::{assert_one_line, with_file};
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use belay_devices::{Catalog, Features, Inventory, Usage};
+use belay_input::InputInfo;
 use belay_objects::{
     AutoscalerGroup, KubernetesVersion, NodePoolBudget, PodSpec, Quantity, ResourceSliceSpec,
     quantity, sizes,
 };
-use belay_simulate::drain::check_selector;
-use belay_simulate::node_budget::next_window_boundary;
-use belay_snapshot::InputInfo;
+use belay_scheduler::drain::check_selector;
+use belay_scheduler::node_budget::next_window_boundary;
 use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -77,9 +77,9 @@ fn schedule(text: &str) -> Option<()> {
 }
 
 fn duration(text: &str) -> Option<()> {
-    let parsed = belay_core::duration::parse(text)?;
+    let parsed = belay_kube_rules::duration::parse(text)?;
     assert_eq!(
-        belay_core::duration::parse(&format!("{}ns", parsed.as_nanos())),
+        belay_kube_rules::duration::parse(&format!("{}ns", parsed.as_nanos())),
         Some(parsed)
     );
     Some(())

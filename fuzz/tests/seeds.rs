@@ -6,7 +6,7 @@ pub mod fuzz;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use belay_snapshot::RelatedKind;
+use belay_input::RelatedKind;
 use fuzz::{TARGETS, seeds};
 
 fn repository() -> &'static Path {
@@ -55,13 +55,13 @@ fn targets_pass_on_seeds_and_corrupted_seeds() {
 fn config_and_expression_seeds_are_valid() {
     for (name, seed) in seeds(repository(), "config").unwrap() {
         let text = String::from_utf8(seed).unwrap();
-        let config = belay_api::config::Config::parse(name.as_ref(), &text).unwrap();
+        let config = belay_resources::config::Config::parse(name.as_ref(), &text).unwrap();
         assert_eq!(config.busy_hints.enabled, name != "default.yaml", "{name}");
     }
     for (name, seed) in seeds(repository(), "expression").unwrap() {
         let text = String::from_utf8(seed).unwrap();
         let known = ["pod", "owner", "linked", "related", "now", "maxBusy"];
-        let compiled = belay_decide::busy::expression::Expression::compile(&text, &known);
+        let compiled = belay_holds::busy::expression::Expression::compile(&text, &known);
         assert!(compiled.is_ok(), "{name}: {text}: {compiled:?}");
     }
 }

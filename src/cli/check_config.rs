@@ -10,11 +10,11 @@ use serde::Serialize;
 use super::block_on;
 use super::connect::ConnectArgs;
 use super::output::{OutputArgs, write_err};
-use belay_api::config::{Config, ConfigError, Mistake, Schemas};
-use belay_cluster::live::schemas;
-use belay_report::page::{HumanReadable, Page, Tone};
-use belay_snapshot::Cause;
-use belay_snapshot::parsing::{MAX_OBJECT_BYTES, read_text};
+use belay_cache::live::schemas;
+use belay_input::Cause;
+use belay_input::parsing::{MAX_OBJECT_BYTES, read_text};
+use belay_plan_report::page::{HumanReadable, Page, Tone};
+use belay_resources::config::{Config, ConfigError, Mistake, Schemas};
 
 pub(super) const HELP: &str = "Examples:
   belay check-config values.yaml

@@ -1,7 +1,7 @@
 //! `belay cleanup`: arguments and output.
 
 use belay_cleanup::{Installation, Keep, Options};
-use belay_core::names::is_dns_label;
+use belay_kube_rules::names::is_dns_label;
 use clap::{ArgGroup, Args};
 
 use super::LogArgs;

@@ -7,8 +7,8 @@ use clap::{Args, ValueHint};
 use kube::Client;
 use tokio::sync::OnceCell;
 
-use belay_api::config::parse_duration;
-use belay_cluster::client::{self, ClientConfig, ClientError, ProxyEnvironment};
+use belay_cache::client::{self, ClientConfig, ClientError, ProxyEnvironment};
+use belay_resources::config::parse_duration;
 
 use super::output::write_err;
 
@@ -75,7 +75,7 @@ impl BelayNamespace {
     /// returns the namespace of the cluster's only Belay installation.
     pub(super) async fn resolve(&self, client: &Client) -> String {
         if self.belay_namespace == DEFAULT_NAMESPACE
-            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find_installations(client)
+            && let Ok([(namespace, _)]) = belay_cache::live::probe::find_installations(client)
                 .await
                 .as_deref()
         {
@@ -131,11 +131,14 @@ impl ConnectArgs {
         if let Some(path) = &self.kubeconfig {
             flags.push(format!(
                 " --kubeconfig={}",
-                belay_core::shell::word(&path.to_string_lossy())
+                belay_kube_rules::shell::word(&path.to_string_lossy())
             ));
         }
         if let Some(context) = &self.context {
-            flags.push(format!(" --context={}", belay_core::shell::word(context)));
+            flags.push(format!(
+                " --context={}",
+                belay_kube_rules::shell::word(context)
+            ));
         }
         flags.concat()
     }

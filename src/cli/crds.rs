@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 
 use super::output::write_out;
-use belay_api as api;
+use belay_resources as api;
 
 pub(super) const HELP: &str = "Examples:
   belay crds | kubectl apply --server-side -f -

@@ -4,9 +4,9 @@ mod subject;
 
 use std::path::PathBuf;
 
-use belay_decide::view::WorkloadKind;
-use belay_inspect::explain::Explainer;
-use belay_snapshot::Ignore;
+use belay_forecast_input::explain::Explainer;
+use belay_holds::view::WorkloadKind;
+use belay_input::Ignore;
 use clap::{Args, ValueHint};
 
 use self::subject::{Kind, Subject};

@@ -8,12 +8,12 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use belay_inspect::input::{Input, add_warnings, answer_fit, is_pending};
+use belay_forecast_input::input::{Input, add_warnings, answer_fit, is_pending};
+use belay_input::Source;
 use belay_manifests::{Manifests, NewObjects};
 use belay_objects::{FitQuery, Kind, Object, Pod};
-use belay_simulate::Builder;
-use belay_simulate::fit::FitReport;
-use belay_snapshot::Source;
+use belay_scheduler::Builder;
+use belay_scheduler::fit::FitReport;
 use clap::{Args, ValueHint};
 
 use self::pod_arg::PodArg;

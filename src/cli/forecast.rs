@@ -14,10 +14,10 @@ mod tests;
 use std::process::ExitCode;
 
 use belay_forecast::{Forecast, Gap, Severity};
-use belay_plan_types::ManifestAccount;
-use belay_report::forecast::{github_annotations, markdown, write_screen, write_wide};
-use belay_report::html;
-use belay_report::page::{HumanReadable, Page};
+use belay_plan::ManifestAccount;
+use belay_plan_report::forecast::{github_annotations, markdown, write_screen, write_wide};
+use belay_plan_report::html;
+use belay_plan_report::page::{HumanReadable, Page};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_err, write_out};

@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
-use belay_api::config::PreferencesConfig;
 use belay_devices::Features;
-use belay_inspect::input::Input;
+use belay_forecast_input::input::Input;
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
-use belay_simulate::Builder;
+use belay_resources::config::PreferencesConfig;
+use belay_scheduler::Builder;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 

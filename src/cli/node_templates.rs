@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
+use belay_input::Source;
 use belay_objects::{Object, Options};
-use belay_plan_types::WarningReason;
-use belay_simulate::builder::SavedNodes;
-use belay_snapshot::Source;
+use belay_plan::WarningReason;
+use belay_scheduler::builder::SavedNodes;
 use clap::{Args, ValueHint};
 
 use super::UsageError;
@@ -73,7 +73,7 @@ impl NodeTemplateArgs {
 /// ResourceSlice would look like fewer devices.
 fn read_objects(source: Source) -> anyhow::Result<Vec<Object>> {
     let mut objects = Vec::new();
-    let info = belay_snapshot::read(&[source], &mut |object| {
+    let info = belay_input::read(&[source], &mut |object| {
         if SavedNodes::uses(&object) {
             objects.push(object);
         }

@@ -10,17 +10,17 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-use belay_api::ConsolidationPlanStatus;
-use belay_api::execution::{Execution, RefusedNodePool};
-use belay_core::api_versions::BELAY_V1ALPHA1;
-use belay_inspect::input::Input;
-use belay_plan_types::{Plan, PlanOptions, Savings};
+use belay_forecast_input::input::Input;
+use belay_input::karpenter_metrics;
+use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
+use belay_plan::{Plan, PlanOptions, Savings};
+use belay_plan_report::html;
+use belay_plan_report::page::{HumanReadable, Page};
+use belay_plan_report::plan::{write_screen, write_wide};
 use belay_planner::{plan, savings};
-use belay_report::html;
-use belay_report::page::{HumanReadable, Page};
-use belay_report::plan::{write_screen, write_wide};
-use belay_simulate::{Builder, NodePicture};
-use belay_snapshot::karpenter_metrics;
+use belay_resources::ConsolidationPlanStatus;
+use belay_resources::execution::{Execution, RefusedNodePool};
+use belay_scheduler::{Builder, NodePicture};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};

@@ -12,8 +12,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use belay_decide::probe::{EVICTION_ENTRY, NotReachedReason, STALE_CACHE, Verdict};
-use belay_inspect::advice::with_advice;
+use belay_forecast_input::advice::with_advice;
+use belay_holds::probe::{EVICTION_ENTRY, NotReachedReason, STALE_CACHE, Verdict};
 use clap::Args;
 use kube::Client;
 use serde::Serialize;
@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::connect::ConnectArgs;
 use super::output::OutputArgs;
 use super::{FAILED, LogArgs};
-use belay_cluster::live::probe::{ProbeOutcome, Prober, find_installations};
-use belay_report::page::{HumanReadable, Page, Tone};
+use belay_cache::live::probe::{ProbeOutcome, Prober, find_installations};
+use belay_plan_report::page::{HumanReadable, Page, Tone};
 
 /// Exit code if the API server does not reach the webhook. It differs from 1 (the probe could not run) and from 2, so
 /// that a hook does not mistake invalid arguments for an outage.

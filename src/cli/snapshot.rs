@@ -14,7 +14,7 @@ use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
 use super::source::{SourceArgs, print_warnings};
-use belay_snapshot::{Cluster, Ignore};
+use belay_input::{Cluster, Ignore};
 
 pub(super) const HELP: &str = "Examples:
   belay snapshot --file cluster.json.gz

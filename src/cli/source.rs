@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use belay_cluster::live::snapshot::add_karpenter_metrics;
-use belay_core::wording::abbreviated_list;
-use belay_inspect::forecast::busy;
-use belay_inspect::forecast::installation::{self, Installation};
-use belay_inspect::input::progress::ProgressLine;
-use belay_inspect::input::{Kinds, read_live_cluster};
+use belay_cache::live::snapshot::add_karpenter_metrics;
+use belay_forecast_input::forecast::busy;
+use belay_forecast_input::forecast::installation::{self, Installation};
+use belay_forecast_input::input::progress::ProgressLine;
+use belay_forecast_input::input::{Kinds, read_live_cluster};
+use belay_kube_rules::wording::abbreviated_list;
 use clap::{Args, ValueHint};
 use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
-use belay_snapshot::{Cluster, Ignore, InputInfo, Source, karpenter_metrics};
+use belay_input::{Cluster, Ignore, InputInfo, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {

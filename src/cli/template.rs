@@ -2,9 +2,9 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
-use belay_inspect::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
-use belay_simulate::Builder;
-use belay_simulate::template::{TemplateReport, templates};
+use belay_forecast_input::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
+use belay_scheduler::Builder;
+use belay_scheduler::template::{TemplateReport, templates};
 use clap::Args;
 
 use super::LogArgs;

@@ -12,11 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
-use belay_cluster::apply::Applier;
-use belay_cluster::cache::index::Index;
-use belay_cluster::lease::{self, Leadership};
-use belay_cluster::rate::TokenBucket;
-use belay_cluster::watch::{settled, synced};
+use belay_cache::apply::Applier;
+use belay_cache::cache::index::Index;
+use belay_cache::lease::{self, Leadership};
+use belay_cache::rate::TokenBucket;
+use belay_cache::watch::{settled, synced};
 use belay_controllers::Shared;
 
 /// The options that only the controller has.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use arc_swap::ArcSwap;
-use belay_decide::busy::Rule;
-use belay_decide::cost::cluster::Cluster;
+use belay_holds::busy::Rule;
+use belay_holds::cost::cluster::Cluster;
 use kube::Client;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -15,20 +15,20 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::admin::{self, Admin, Condition};
-use belay_api::config::{Config, ConsolidationMode, RuleSelector};
-use belay_cluster::cache::costs::DeletionCostCache;
-use belay_cluster::cache::index::{Index, WorkloadKey};
-use belay_cluster::client;
-use belay_cluster::clock::Clock;
-use belay_cluster::metrics::Metrics;
-use belay_cluster::populate::{
+use belay_cache::cache::costs::DeletionCostCache;
+use belay_cache::cache::index::{Index, WorkloadKey};
+use belay_cache::client;
+use belay_cache::clock::Clock;
+use belay_cache::metrics::Metrics;
+use belay_cache::populate::{
     WatchNeeds, start_watches, watch_busy_inputs, watch_consolidation_plan, watch_cost_inputs,
 };
-use belay_cluster::project::cost::CostExclusions;
-use belay_cluster::settings::{self, Settings};
-use belay_cluster::tasks::Tasks;
-use belay_cluster::watch::discovery::Resources;
-use belay_cluster::watch::{Health, RuleHealth, Watches};
+use belay_cache::project::cost::CostExclusions;
+use belay_cache::settings::{self, Settings};
+use belay_cache::tasks::Tasks;
+use belay_cache::watch::discovery::Resources;
+use belay_cache::watch::{Health, RuleHealth, Watches};
+use belay_resources::config::{Config, ConsolidationMode, RuleSelector};
 
 /// The state that both servers start with.
 pub(super) struct Process {

@@ -5,24 +5,24 @@ mod cases;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use belay_api::testing::REQUIRED_KEYS;
-use belay_cluster::testing::{ApiServer, Reply};
+use belay_cache::testing::{ApiServer, Reply};
 use belay_forecast::{
     Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query,
     Severity,
 };
-use belay_plan_types::{PlanOptions, Reason};
-use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
-use belay_snapshot::{Cluster, Progress, Source};
+use belay_input::{Cluster, Progress, Source};
+use belay_plan::{PlanOptions, Reason};
+use belay_resources::testing::REQUIRED_KEYS;
+use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
 use belay_testing::TempDir;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use self::cases::{Case, NAMESPACE, NODE, POD};
-use belay_inspect::explain::Explainer;
-use belay_inspect::forecast::ForecastInput;
-use belay_inspect::forecast::installation::Installation;
-use belay_inspect::input::Input;
+use belay_forecast_input::explain::Explainer;
+use belay_forecast_input::forecast::ForecastInput;
+use belay_forecast_input::forecast::installation::Installation;
+use belay_forecast_input::input::Input;
 
 const CASES: usize = 500;
 

@@ -10,7 +10,7 @@ mod reference;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use belay_decide::node_removal::{SIGNALS, SignalKind};
+use belay_holds::node_removal::{SIGNALS, SignalKind};
 
 use super::sources::{product_crates, sources};
 

@@ -211,7 +211,10 @@ fn sibling_modules_form_layers() {
 
 #[test]
 fn added_cycle_is_found() {
-    let mut graph = module_graph(&repository().join("crates/decide/src"), Path::new(""));
+    let mut graph = module_graph(
+        &repository().join("crates/eviction/holds/src"),
+        Path::new(""),
+    );
     graph.get_mut("view").unwrap().insert("hold".to_owned());
     let in_cycles = cycles(graph);
     assert!(
@@ -250,50 +253,62 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         "kube",
         "k8s-openapi",
         "hyper",
-        "belay-api",
-        "belay-cluster",
+        "belay-resources",
+        "belay-cache",
     ];
     for (directory, required, forbidden) in [
-        ("crates/core", "jiff", IO),
-        ("crates/decide", "belay-core", IO),
-        ("crates/objects", "belay-core", IO),
-        ("crates/plan-types", "serde", IO),
-        ("crates/devices", "belay-objects", IO),
-        ("crates/simulate", "belay-devices", IO),
-        ("crates/planner", "belay-packing", IO),
-        ("crates/snapshot", "belay-objects", IO),
-        ("crates/prices", "belay-snapshot", IO),
+        ("crates/base/kube-rules", "jiff", IO),
+        ("crates/eviction/holds", "belay-kube-rules", IO),
+        ("crates/base/objects", "belay-kube-rules", IO),
+        ("crates/consolidation/plan", "serde", IO),
+        ("crates/scheduling/devices", "belay-objects", IO),
+        ("crates/scheduling/scheduler", "belay-devices", IO),
+        ("crates/consolidation/planner", "belay-packing", IO),
+        ("crates/base/input", "belay-objects", IO),
+        ("crates/consolidation/prices", "belay-input", IO),
         // Manifests are checked against the schemas of k8s-openapi, which has no client.
         (
-            "crates/manifests",
-            "belay-snapshot",
-            &["tokio", "kube", "hyper", "belay-api", "belay-cluster"],
+            "crates/base/manifests",
+            "belay-input",
+            &["tokio", "kube", "hyper", "belay-resources", "belay-cache"],
         ),
-        ("crates/forecast", "belay-decide", IO),
-        ("crates/report", "belay-simulate", IO),
+        ("crates/eviction/forecast", "belay-holds", IO),
+        ("crates/consolidation/plan-report", "belay-scheduler", IO),
         ("webhook-certs", "rcgen", IO),
-        ("crates/api", "kube", &["belay-cluster", "tokio"]),
         (
-            "crates/inspect",
+            "crates/eviction/resources",
+            "kube",
+            &["belay-cache", "tokio"],
+        ),
+        (
+            "crates/eviction/forecast-input",
             "belay-forecast",
             &["belay-controllers", "belay-webhook", "clap"],
         ),
         (
-            "crates/drain",
-            "belay-decide",
+            "crates/eviction/drain",
+            "belay-holds",
             &["belay-controllers", "belay-webhook", "clap"],
         ),
-        ("crates/webhook", "belay-cluster", &["belay-controllers"]),
-        ("crates/controllers", "belay-cluster", &["belay-webhook"]),
+        (
+            "crates/eviction/webhook",
+            "belay-cache",
+            &["belay-controllers"],
+        ),
+        (
+            "crates/eviction/controllers",
+            "belay-cache",
+            &["belay-webhook"],
+        ),
         (
             "tests",
             "kube",
             &[
-                "belay-api",
-                "belay-cluster",
-                "belay-decide",
+                "belay-resources",
+                "belay-cache",
+                "belay-holds",
                 "belay-objects",
-                "belay-simulate",
+                "belay-scheduler",
             ],
         ),
         ("xtask", "clap", &["belay-e2e", "kube", "tokio"]),
@@ -315,7 +330,7 @@ fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
     for (library, expected) in [
         ("belay-planner", "belay belay-controllers"),
         (
-            "belay-simulate",
+            "belay-scheduler",
             "belay belay-cleanup belay-controllers belay-drain belay-forecast belay-inspect belay-planner belay-report",
         ),
     ] {

@@ -13,8 +13,19 @@ fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
 /// Returns the directories of the root crate and of the library crates.
 pub(super) fn product_crates() -> Vec<PathBuf> {
     let root = repository();
-    entries(&root.join("crates"))
-        .chain([root.to_owned(), root.join("webhook-certs")])
+    let mut crates = crates_in(&root.join("crates"));
+    crates.extend([root.to_owned(), root.join("webhook-certs")]);
+    crates
+}
+
+/// Returns the directories of the crates at any depth below a directory.
+pub(super) fn crates_in(directory: &Path) -> Vec<PathBuf> {
+    if directory.join("Cargo.toml").is_file() {
+        return vec![directory.to_owned()];
+    }
+    entries(directory)
+        .filter(|path| path.is_dir())
+        .flat_map(|path| crates_in(&path))
         .collect()
 }
 

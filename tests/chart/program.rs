@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use belay_api::config::{
+use belay_resources::config::{
     Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas,
 };
 use serde_json::{Value, json};

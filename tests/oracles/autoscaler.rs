@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_oracles::upstream::Upstream;
-use belay_plan_types::PlanOptions;
-use belay_simulate::testing::devices::{own, spec};
-use belay_simulate::testing::{Scene, now};
+use belay_plan::PlanOptions;
+use belay_scheduler::testing::devices::{own, spec};
+use belay_scheduler::testing::{Scene, now};
 use belay_test_programs as programs;
 use belay_testing::chance::SeededRng;
 use serde::Deserialize;

@@ -2,9 +2,9 @@
 
 use belay_objects::{DaemonSet, FitQuery, Node, Options};
 use belay_oracles::upstream::Upstream;
-use belay_simulate::Builder;
-use belay_simulate::fit::fit;
-use belay_simulate::template::templates;
+use belay_scheduler::Builder;
+use belay_scheduler::fit::fit;
+use belay_scheduler::template::templates;
 use belay_test_programs as programs;
 use belay_testing::chance::SeededRng;
 use jiff::Timestamp;

@@ -1,15 +1,15 @@
 //! Checks that generated clusters keep their plans when they pass through `belay snapshot`.
 
+use belay_input::Cluster;
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot};
-use belay_plan_types::{Coverage, PlanOptions};
+use belay_plan::{Coverage, PlanOptions};
 use belay_planner::plan;
-use belay_snapshot::Cluster;
 use serde_json::{Value, json};
 
 use crate::chance::chance;
 
-fn plan_status(cluster: &belay_simulate::Cluster) -> Value {
+fn plan_status(cluster: &belay_scheduler::Cluster) -> Value {
     json!(plan(
         cluster,
         &PlanOptions {

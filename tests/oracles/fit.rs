@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_objects::{FitQuery, Options};
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot, name};
-use belay_plan_types::Reason;
-use belay_simulate::fit::{PodFit, fit};
+use belay_plan::Reason;
+use belay_scheduler::fit::{PodFit, fit};
 use serde_json::{Value, json};
 
 use crate::chance::chance;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use belay_decide::cost::{CostOwner, CostPod, Readiness, removal};
-use belay_decide::ownership::Record;
-use belay_decide::view::PodPhase;
+use belay_holds::cost::{CostOwner, CostPod, Readiness, removal};
+use belay_holds::ownership::Record;
+use belay_holds::view::PodPhase;
 use belay_testing::chance::SeededRng;
 use jiff::{SignedDuration, Timestamp};
 

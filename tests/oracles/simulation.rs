@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned::cluster;
 use belay_oracles::snapshots::{Recipe, Snapshot};
-use belay_plan_types::{PlanOptions, Reason, Search};
+use belay_plan::{PlanOptions, Reason, Search};
 use belay_planner::plan;
 use serde_json::{Value, json};
 

@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use belay_decide::cost::{
+use belay_holds::cost::{
     Constraint, CostOwner, CostPod, Input, KeepReason, NodeFacts, Nodes, Options, Pass, Readiness,
     SetKind, SetView, SkipReason, ValueContext, at_bind, pass, removal,
 };
-use belay_decide::view::{NodeView, PodPhase};
+use belay_holds::view::{NodeView, PodPhase};
 use belay_testing::chance::SeededRng;
 use jiff::{SignedDuration, Timestamp};
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_oracles::planned;
 use belay_oracles::snapshots::{FEATURES, Recipe, Snapshot, name};
-use belay_plan_types::{NewNodeReport, PlanOptions, Savings, Step, WarningReason};
+use belay_plan::{NewNodeReport, PlanOptions, Savings, Step, WarningReason};
 use belay_planner::savings;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};

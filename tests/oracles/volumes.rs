@@ -4,7 +4,7 @@
 use belay_objects::{FitQuery, Options};
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Snapshot, ZONE};
-use belay_simulate::fit::fit;
+use belay_scheduler::fit::fit;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 

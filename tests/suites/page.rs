@@ -1,6 +1,6 @@
 //! Tests the HTML plan report in a real browser: its content, accessibility and security.
 //!
-//! The pages are the golden files of `crates/report/src/html/tests.rs`. `usual.html` contains one of each element, and
+//! The pages are the golden files of `crates/consolidation/plan-report/src/html/tests.rs`. `usual.html` contains one of each element, and
 //! `hostile.html` is the same page with markup before every string.
 
 #![expect(

@@ -152,7 +152,7 @@ pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
     for package in [
         "antlr4rust",
         "asn1-rs",
-        "belay-decide",
+        "belay-holds",
         "cel",
         "rustls-pki-types",
         "x509-parser",

@@ -13,7 +13,7 @@ use crate::workspace::root_dir;
 const MODULE: &str = "github.com/aws/karpenter-provider-aws";
 const PRICES: &str = "pkg/providers/pricing/zz_generated.pricing_aws.go";
 const LIMITS: &str = "pkg/providers/instancetype/zz_generated.vpclimits.go";
-const OUTPUT: &str = "crates/simulate/src/model/prices/aws.txt";
+const OUTPUT: &str = "crates/scheduling/scheduler/src/model/prices/aws.txt";
 
 /// Downloads a version of the module, and rewrites the data file. The Go files are read as text.
 pub(crate) fn run(version: &str) -> anyhow::Result<()> {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 
-use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, TEMPLATE_HASH_LABEL, ZONE};
+use belay_kube_rules::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, TEMPLATE_HASH_LABEL, ZONE};
 use belay_testing::TempDir;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};

@@ -1,26 +1,26 @@
 //! Undoes unfinished consolidation commands, as the controller does after it leaves `Execute` mode.
 
 use anyhow::bail;
-use belay_core::labels::REPLACEMENT;
-use belay_core::taints::CONSOLIDATING;
-use belay_decide::consolidation::{Action, Input, Next, ObservedState, Step, next};
-use belay_decide::view::ObjectRef;
+use belay_holds::consolidation::{Action, Input, Next, ObservedState, Step, next};
+use belay_holds::view::ObjectRef;
+use belay_kube_rules::labels::REPLACEMENT;
+use belay_kube_rules::taints::CONSOLIDATING;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 
 use super::lists::list_all;
 use super::report::Cleaned;
 use super::{PASSES, is_retryable, read_error};
-use belay_api::ConsolidationPlan;
-use belay_api::consolidation_plan::{NAME, OBJECT};
-use belay_cluster::apply::commands::{perform, perform_in_order, target};
-use belay_cluster::apply::{ApplyError, with_timeout};
-use belay_cluster::client::{node_claims, nodes};
-use belay_cluster::clock::Clock;
-use belay_cluster::live::commands::{
+use belay_cache::apply::commands::{perform, perform_in_order, target};
+use belay_cache::apply::{ApplyError, with_timeout};
+use belay_cache::client::{node_claims, nodes};
+use belay_cache::clock::Clock;
+use belay_cache::live::commands::{
     check_replacement_pods, claim_view, node_view, nominated_pods, read, recorded_state,
 };
-use belay_cluster::rate::TokenBucket;
+use belay_cache::rate::TokenBucket;
+use belay_resources::ConsolidationPlan;
+use belay_resources::consolidation_plan::{NAME, OBJECT};
 
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {

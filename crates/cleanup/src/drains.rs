@@ -1,13 +1,13 @@
 //! Removes the annotations and the label that an unfinished `belay drain` left on a node. The node can be in
 //! maintenance, so it remains cordoned. The nodes and pods of a run that is still active are skipped.
 
-use belay_cluster::apply::{ApplyError, belay_patch_params, describe_pod, with_timeout};
-use belay_cluster::client::nodes;
-use belay_cluster::held_pod;
-use belay_cluster::project::object_ref;
-use belay_decide::view::ObjectRef;
+use belay_cache::apply::{ApplyError, belay_patch_params, describe_pod, with_timeout};
+use belay_cache::client::nodes;
+use belay_cache::held_pod;
+use belay_cache::project::object_ref;
 use belay_drain::{AbandonedClaims, LiveRuns, leftovers};
-use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
+use belay_holds::view::ObjectRef;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ObjectMeta, Patch};
 use kube::{Api, Client};

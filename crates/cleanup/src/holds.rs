@@ -1,15 +1,15 @@
 //! Deletes the EvictionHolds of unfinished handovers, so that they have no effect if Belay is enabled again.
 
-use belay_decide::view::ObjectRef;
-use belay_decide::view::hold::{HoldReason, HoldView, Phase};
+use belay_holds::view::ObjectRef;
+use belay_holds::view::hold::{HoldReason, HoldView, Phase};
 use kube::{Api, Client};
 
 use super::lists::list_all;
 use super::report::Cleaned;
 use super::{Pass, read_error};
-use belay_cluster::apply::{ApplyError, holds, with_timeout};
-use belay_cluster::populate;
-use belay_cluster::rate::TokenBucket;
+use belay_cache::apply::{ApplyError, holds, with_timeout};
+use belay_cache::populate;
+use belay_cache::rate::TokenBucket;
 
 /// Deletes the holds of unfinished handovers, or only lists them if `rate` is `None`. A failed deletion is only logged.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
@@ -41,7 +41,7 @@ async fn list_unfinished_handovers(client: &Client) -> anyhow::Result<Vec<Object
         Ok(listed) => listed,
         // The CRD is not installed.
         Err(ApplyError::Gone { .. }) => Vec::new(),
-        // Leftover holds expire (`belay_decide::drain::ends_at`), so they must not fail an uninstall.
+        // Leftover holds expire (`belay_holds::drain::ends_at`), so they must not fail an uninstall.
         Err(ApplyError::Forbidden { message, .. }) => {
             tracing::warn!(
                 %message,

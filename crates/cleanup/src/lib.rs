@@ -18,18 +18,18 @@ mod surges;
 mod tests;
 
 use anyhow::{Context as _, anyhow, bail};
-use belay_decide::cost::{COST_ANNOTATION, HELD_POD_COST};
-use belay_decide::hold::is_in_scope;
-use belay_decide::ownership::Key;
-use belay_decide::view::cost::parse_cost;
 use belay_drain::AbandonedClaims;
+use belay_holds::cost::{COST_ANNOTATION, HELD_POD_COST};
+use belay_holds::hold::is_in_scope;
+use belay_holds::ownership::Key;
+use belay_holds::view::cost::parse_cost;
 use kube::Client;
 
 use self::report::Cleaned;
 pub use self::report::Report;
 pub use self::stop::Installation;
-use belay_cluster::apply::ApplyError;
-use belay_cluster::rate::TokenBucket;
+use belay_cache::apply::ApplyError;
+use belay_cache::rate::TokenBucket;
 
 /// Maximum number of passes over all pods. A later pass finds pods that an in-flight webhook request annotated, and
 /// retries pods whose update conflicted.

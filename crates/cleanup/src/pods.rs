@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use belay_cluster::apply::{patch_held_pod, with_timeout};
-use belay_cluster::held_pod::{self, Changes};
-use belay_cluster::project::object_ref;
-use belay_cluster::rate::TokenBucket;
-use belay_decide::busy::hints;
-use belay_decide::hold::is_in_scope;
-use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
+use belay_cache::apply::{patch_held_pod, with_timeout};
+use belay_cache::held_pod::{self, Changes};
+use belay_cache::project::object_ref;
+use belay_cache::rate::TokenBucket;
 use belay_drain::{AbandonedClaims, LiveRuns};
-use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
+use belay_holds::busy::hints;
+use belay_holds::hold::is_in_scope;
+use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};

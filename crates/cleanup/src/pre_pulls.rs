@@ -1,8 +1,8 @@
 //! Deletes the pre-pull pods of a `belay drain` that crashed.
 
-use belay_cluster::apply::{ApplyError, describe_pod, with_timeout};
-use belay_decide::view::ObjectRef;
-use belay_inspect::pre_pull_pod::is_pre_pull;
+use belay_cache::apply::{ApplyError, describe_pod, with_timeout};
+use belay_forecast_input::pre_pull_pod::is_pre_pull;
+use belay_holds::view::ObjectRef;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ObjectMeta, Preconditions};
 use kube::{Api, Client};

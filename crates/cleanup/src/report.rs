@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use belay_core::wording::counted;
-use belay_decide::handover::min_ready::MIN_READY_LABEL;
-use belay_decide::view::ObjectRef;
-use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
+use belay_holds::handover::min_ready::MIN_READY_LABEL;
+use belay_holds::view::ObjectRef;
+use belay_kube_rules::wording::counted;
 use serde::Serialize;
 
-use belay_report::page::{HumanReadable, Page};
+use belay_plan_report::page::{HumanReadable, Page};
 
 /// An object that needed a cleanup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use belay_core::managers::{ARGO_CD_TRACKING_ID, HELM_RELEASE_NAME};
+use belay_kube_rules::managers::{ARGO_CD_TRACKING_ID, HELM_RELEASE_NAME};
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
 };
@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::read_error;
-use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
+use belay_cache::apply::{ApplyError, belay_patch_params, with_timeout};
 
 /// Timeout for the controller to stop or roll out. Termination takes at most 30 seconds, but a rollout pulls an image.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(3);

@@ -5,26 +5,26 @@
 //! full, because the replica count must come from the version that is patched.
 
 use anyhow::Context as _;
-use belay_decide::handover::min_ready::{self, MIN_READY_LABEL};
-use belay_decide::hold::is_in_scope;
-use belay_decide::view::ScalerKind;
-use belay_decide::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
-use belay_inspect::advice::with_advice;
+use belay_forecast_input::advice::with_advice;
+use belay_holds::handover::min_ready::{self, MIN_READY_LABEL};
+use belay_holds::hold::is_in_scope;
+use belay_holds::view::ScalerKind;
+use belay_holds::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use kube::api::{DynamicObject, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::lists::select_metadata;
 use super::report::Cleaned;
 use super::{Keep, Pass, read_error};
-use belay_cluster::apply::{
+use belay_cache::apply::{
     ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge,
 };
-use belay_cluster::clock::Clock;
-use belay_cluster::project;
-use belay_cluster::project::autoscaler::is_owned_by_scaled_object;
-use belay_cluster::project::object_ref;
-use belay_cluster::rate::TokenBucket;
-use belay_cluster::watch::discovery::{Resources, ServedKind, look_up};
+use belay_cache::clock::Clock;
+use belay_cache::project;
+use belay_cache::project::autoscaler::is_owned_by_scaled_object;
+use belay_cache::project::object_ref;
+use belay_cache::rate::TokenBucket;
+use belay_cache::watch::discovery::{Resources, ServedKind, look_up};
 
 /// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
 const SCALER_KINDS: [ScalerKind; 4] = [

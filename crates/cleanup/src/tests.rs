@@ -1,16 +1,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use belay_decide::handover::marks::HELD_LABEL;
-use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
-use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
+use belay_holds::handover::marks::HELD_LABEL;
+use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
 use kube::api::ObjectMeta;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::pods::cleanup_changes;
 use super::*;
-use belay_cluster::testing::{ApiServer, RecordedRequest, Reply};
+use belay_cache::testing::{ApiServer, RecordedRequest, Reply};
 
 const RECORD: &str = r#"{"karpenter.sh/do-not-disrupt":"true","label:belay.dev/busy":"true"}"#;
 

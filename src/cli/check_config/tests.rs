@@ -2,7 +2,7 @@ use super::*;
 
 use serde_json::json;
 
-use belay_cluster::testing::REQUIRED_KEYS;
+use belay_cache::testing::REQUIRED_KEYS;
 use belay_testing::TempDir;
 
 const RULE: &str = "busyHints:

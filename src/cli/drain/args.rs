@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use belay_core::IntOrPercent;
-use belay_core::names::{is_dns_label, is_dns_subdomain};
 use belay_drain::{AcceptFlags, Mode, TEST_IMAGE};
 use belay_forecast::{NotFound, WorkloadId};
-use belay_inspect::drain_plan::DrainQuery;
+use belay_forecast_input::drain_plan::DrainQuery;
+use belay_kube_rules::IntOrPercent;
+use belay_kube_rules::names::{is_dns_label, is_dns_subdomain};
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;

@@ -1,6 +1,6 @@
 //! Resolves a pod argument of `belay fit`: `POD`, `NAMESPACE/POD`, or either one after kubectl's `pod/`.
 
-use belay_core::PodPhase;
+use belay_kube_rules::PodPhase;
 use belay_objects::Pod;
 
 use crate::cli::UsageError;

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
-use belay_simulate::drain::{NotFound, check_selector};
-use belay_snapshot::Source;
+use belay_input::Source;
+use belay_kube_rules::IntOrPercent;
+use belay_scheduler::drain::{NotFound, check_selector};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 

@@ -6,10 +6,10 @@ mod tests;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, ensure};
-use belay_core::wording::without_value;
 use belay_forecast::Baseline;
-use belay_snapshot::Cause;
-use belay_snapshot::parsing::read_text;
+use belay_input::Cause;
+use belay_input::parsing::read_text;
+use belay_kube_rules::wording::without_value;
 
 /// Loads the JSON of an earlier forecast. `-` is standard input.
 pub(in crate::cli) fn load(path: &Path) -> anyhow::Result<Baseline> {

@@ -4,16 +4,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
-use belay_cluster::clock::Clock;
+use belay_cache::clock::Clock;
 use belay_forecast::{Baseline, Forecast};
-use belay_inspect::forecast::installation::{Installation, load_config};
-use belay_inspect::forecaster::Forecaster;
-use belay_inspect::input::Input;
+use belay_forecast_input::forecast::installation::{Installation, load_config};
+use belay_forecast_input::forecaster::Forecaster;
+use belay_forecast_input::input::Input;
+use belay_input::{Cluster, Ignore, Source};
 use belay_manifests::{ChangeSet, Manifests, Purpose};
 use belay_objects::InstanceType;
-use belay_plan_types::{Warning, WarningReason};
-use belay_simulate::builder::SavedNodes;
-use belay_snapshot::{Cluster, Ignore, Source};
+use belay_plan::{Warning, WarningReason};
+use belay_scheduler::builder::SavedNodes;
 use jiff::Timestamp;
 
 use super::args::ForecastArgs;
@@ -209,7 +209,7 @@ fn old_snapshot_warning(taken_at: Timestamp, now: Timestamp) -> Option<Warning> 
         return None;
     }
 
-    let age = belay_core::wording::counted(days, "day");
+    let age = belay_kube_rules::wording::counted(days, "day");
     let message = format!(
         "The snapshot is {age} old, and the cluster is assumed to be unchanged. Run `belay snapshot` again."
     );

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{bail, ensure};
-use belay_cluster::clock::Clock;
+use belay_cache::clock::Clock;
 use belay_forecast::{Forecast, Gap, Severity};
 
 use super::args::ForecastArgs;

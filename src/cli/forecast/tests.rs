@@ -1,9 +1,9 @@
 use std::path::Path;
 
-use belay_core::IntOrPercent;
 use belay_forecast::{
     Drain, EvictionClient, FindingReason, NodeSelection, Outage, OutageScope, Query,
 };
+use belay_kube_rules::IntOrPercent;
 use clap::Parser;
 use clap::error::ErrorKind;
 

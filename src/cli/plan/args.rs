@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use belay_api::config::{
+use belay_plan::{MinSavings, PlanOptions};
+use belay_resources::config::{
     Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig,
     parse_duration,
 };
-use belay_plan_types::{MinSavings, PlanOptions};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use belay_api::config::{
+use belay_input::parsing::read_text;
+use belay_input::{Configuration, Source};
+use belay_plan::NamespaceExclusions;
+use belay_resources::config::{
     ConfigError, Consolidation, ConsolidationMode, parse_namespace_exclusions,
 };
-use belay_plan_types::NamespaceExclusions;
-use belay_snapshot::parsing::read_text;
-use belay_snapshot::{Configuration, Source};
 
 /// The configured settings of a plan.
 #[derive(Default)]

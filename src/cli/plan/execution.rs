@@ -3,11 +3,11 @@
 use kube::{Api, Client};
 
 use crate::cli::output::write_err;
-use belay_api::consolidation_plan::{NAME, OBJECT};
-use belay_api::{ConsolidationPlan, ConsolidationPlanStatus};
-use belay_cluster::client::describe;
-use belay_report::page::Page;
-use belay_report::words::list_within_width;
+use belay_cache::client::describe;
+use belay_plan_report::page::Page;
+use belay_plan_report::words::list_within_width;
+use belay_resources::consolidation_plan::{NAME, OBJECT};
+use belay_resources::{ConsolidationPlan, ConsolidationPlanStatus};
 
 use super::Status;
 

@@ -1,7 +1,7 @@
 use std::path::Path;
 
-use belay_api::config::Consolidation;
-use belay_plan_types::{MinSavings, Reason, Search};
+use belay_plan::{MinSavings, Reason, Search};
+use belay_resources::config::Consolidation;
 use clap::Parser;
 
 use super::*;

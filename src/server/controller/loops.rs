@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use belay_decide::probe::ProbeHistory;
+use belay_holds::probe::ProbeHistory;
 use tokio::task::JoinHandle;
 
 use super::{ControllerOptions, plans};
 use crate::server::Options;
 use crate::server::process::Process;
-use belay_api::config::CertsMode;
-use belay_cluster::cache::index::WorkloadKey;
-use belay_cluster::cache::trust::Trust;
-use belay_cluster::live::pods::LiveReader;
-use belay_cluster::live::probe::Prober;
-use belay_cluster::populate::watch_evictions;
-use belay_cluster::project::cost::CostExclusions;
-use belay_cluster::watch::Health;
+use belay_cache::cache::index::WorkloadKey;
+use belay_cache::cache::trust::Trust;
+use belay_cache::live::pods::LiveReader;
+use belay_cache::live::probe::Prober;
+use belay_cache::populate::watch_evictions;
+use belay_cache::project::cost::CostExclusions;
+use belay_cache::watch::Health;
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
     OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, history,
     policies, probe, standby, unprotected,
 };
+use belay_resources::config::CertsMode;
 
 /// The running control loops.
 pub(super) struct ControlLoops {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use crate::server::process::Process;
-use belay_api::config::ConsolidationMode;
 use belay_controllers::busy_pods::BusyPods;
 use belay_controllers::plan::{Controller, Planner, Publisher};
 use belay_controllers::{Shared, execute};
+use belay_resources::config::ConsolidationMode;
 
 /// Starts the tasks, unless `consolidation.mode` is `Off`. They run until [`Process::terminate`] is canceled. `owner`
 /// is the ClusterRole that owns the ConsolidationPlan.

@@ -2,9 +2,9 @@
 
 use std::iter::successors;
 
-use belay_decide::busy::hints::{BUSY_SINCE, HintState, desired, keys};
-use belay_decide::busy::{AutoscalerHint, HintSwitches, State};
-use belay_decide::ownership::{Key, MANAGED_ANNOTATION};
+use belay_holds::busy::hints::{BUSY_SINCE, HintState, desired, keys};
+use belay_holds::busy::{AutoscalerHint, HintSwitches, State};
+use belay_holds::ownership::{Key, MANAGED_ANNOTATION};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -160,7 +160,7 @@ fn every_hint_is_documented_with_its_idle_and_busy_values() {
 #[test]
 fn guide_shows_the_elasticsearch_rule_that_the_webhook_tests() {
     const PAGE: &str = "docs/guides/statefulsets.md";
-    const VALUES: &str = "crates/webhook/src/tests/busy_evictions/elasticsearch.yaml";
+    const VALUES: &str = "crates/eviction/webhook/src/tests/busy_evictions/elasticsearch.yaml";
     let block = format!("```yaml\n{}```", read(VALUES));
     assert!(read(PAGE).contains(&block), "{PAGE} differs from {VALUES}");
 }

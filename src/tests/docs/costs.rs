@@ -2,9 +2,9 @@
 
 use std::iter::successors;
 
-use belay_core::node_pool;
-use belay_decide::cost::view::LOWEST_PRIORITY;
-use belay_decide::cost::{COST_ANNOTATION, Group, MAX_COST_MAGNITUDE};
+use belay_holds::cost::view::LOWEST_PRIORITY;
+use belay_holds::cost::{COST_ANNOTATION, Group, MAX_COST_MAGNITUDE};
+use belay_kube_rules::node_pool;
 
 use super::{assert_documented, read};
 
@@ -49,7 +49,7 @@ fn keys_and_limits_are_documented() {
         ANNOTATIONS_PAGE,
         std::iter::once(node_pool::KARPENTER).chain(node_pool::GROUPS),
     );
-    assert_documented(ANNOTATIONS_PAGE, belay_core::labels::CONTROL_PLANE);
+    assert_documented(ANNOTATIONS_PAGE, belay_kube_rules::labels::CONTROL_PLANE);
 }
 
 /// In the diagram, each cost is followed by its formula, such as `-1040 - 3 × 2048`.

@@ -4,7 +4,8 @@ use anyhow::Context as _;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
-const LIST_PRICES: &str = include_str!("../../../crates/simulate/src/model/prices/aws.txt");
+const LIST_PRICES: &str =
+    include_str!("../../../crates/scheduling/scheduler/src/model/prices/aws.txt");
 
 /// Instance families with their GiB per core, and instance sizes with their cores.
 const FAMILIES: [(&str, u32); 3] = [("c6a", 2), ("m6a", 4), ("r6a", 8)];

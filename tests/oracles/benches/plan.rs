@@ -10,9 +10,9 @@ use std::time::Instant;
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Snapshot, grid};
-use belay_plan_types::{PlanOptions, Search};
+use belay_plan::{PlanOptions, Search};
 use belay_planner::plan;
-use belay_simulate::Cluster;
+use belay_scheduler::Cluster;
 
 use table::{Table, Times, millis};
 

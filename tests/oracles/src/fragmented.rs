@@ -1,7 +1,7 @@
 //! Generates fragmented clusters for the savings benchmark: workloads arrive, nodes are launched for them, and then 30%
 //! to 50% of the pods are deleted. The prices are Belay's built-in AWS list prices.
 
-use belay_simulate::Builder;
+use belay_scheduler::Builder;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
@@ -9,7 +9,8 @@ use crate::planned;
 use crate::snapshots::Snapshot;
 use crate::snapshots::objects::{self, HOSTNAME, Machine, NODE_POOL, ZONE, ZONES};
 
-const LIST_PRICES: &str = include_str!("../../../crates/simulate/src/model/prices/aws.txt");
+const LIST_PRICES: &str =
+    include_str!("../../../crates/scheduling/scheduler/src/model/prices/aws.txt");
 
 /// Instance families with their GiB per core, and instance sizes with their cores.
 const SERIES: [(&str, usize); 3] = [("c6a", 2), ("m6a", 4), ("r6a", 8)];

@@ -2,7 +2,7 @@
 
 use belay_objects::{Kind, Options, Preferences};
 use belay_prices::InstanceType;
-use belay_simulate::{Builder, Cluster};
+use belay_scheduler::{Builder, Cluster};
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
 

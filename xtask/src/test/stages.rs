@@ -132,19 +132,19 @@ const CERTIFICATES: &[&str] = &[
     "webhook-certs/",
     "charts/belay/templates/_certs.tpl",
     "charts/belay/templates/webhook/certificates.yaml",
-    "crates/controllers/src/certificates",
-    "crates/webhook-server/",
+    "crates/eviction/controllers/src/certificates",
+    "crates/base/webhook-server/",
     "tests/suites/certificates",
 ];
 
 /// The code that executes a consolidation plan, and its tests.
 const EXECUTION: &[&str] = &[
     "crates/cleanup/src/commands.rs",
-    "crates/cluster/src/apply/commands",
-    "crates/controllers/src/execute",
-    "crates/decide/src/consolidation",
-    "crates/planner/src/execute",
-    "crates/webhook/src/steering.rs",
+    "crates/eviction/cache/src/apply/commands",
+    "crates/eviction/controllers/src/execute",
+    "crates/eviction/holds/src/consolidation",
+    "crates/consolidation/planner/src/execute",
+    "crates/eviction/webhook/src/steering.rs",
     "tests/suites/execute",
 ];
 
@@ -263,9 +263,9 @@ pub(super) static STAGES: &[Stage] = &[
         .needs(&[Need::Karpenter])
         .subject(EXECUTION),
     suite("cost", Tier::Release, &["cost::"], [2, 1]).subject(&[
-        "crates/cluster/src/cache/costs",
-        "crates/controllers/src/costs",
-        "crates/decide/src/cost",
+        "crates/eviction/cache/src/cache/costs",
+        "crates/eviction/controllers/src/costs",
+        "crates/eviction/holds/src/cost",
         "tests/suites/cost",
     ]),
     suite("karpenter", Tier::Extended, &["karpenter::"], [1, 3]).needs(&[Need::Karpenter]),
@@ -277,9 +277,9 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::Karpenter])
     .subject(&[
-        "crates/decide/src/cost",
-        "crates/forecast/src/node_pools.rs",
-        "crates/planner/src/plan",
+        "crates/eviction/holds/src/cost",
+        "crates/eviction/forecast/src/node_pools.rs",
+        "crates/consolidation/planner/src/plan",
         "tests/suites/karpenter",
     ]),
     suite(
@@ -295,9 +295,9 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::Karpenter])
     .subject(&[
-        "crates/decide/src/handover/do_not_disrupt",
-        "crates/decide/src/handover/churn",
-        "crates/cluster/src/live/capacity",
+        "crates/eviction/holds/src/handover/do_not_disrupt",
+        "crates/eviction/holds/src/handover/churn",
+        "crates/eviction/cache/src/live/capacity",
         "tests/suites/karpenter/anti_affinity.rs",
         "tests/suites/karpenter/last_pod.rs",
         "tests/suites/karpenter/launches.rs",
@@ -325,7 +325,7 @@ pub(super) static STAGES: &[Stage] = &[
         [1, 1],
     ),
     suite("forecast", Tier::Default, &["forecast::"], [1, 2]).subject(&[
-        "crates/forecast/",
+        "crates/eviction/forecast/",
         "docs/examples/read-only-values.yaml",
         "docs/examples/snapshot-role.yaml",
     ]),
@@ -347,7 +347,7 @@ pub(super) static STAGES: &[Stage] = &[
     suite("handover", Tier::Extended, &["handover::"], [1, 4]).needs(&[Need::KedaCrd]),
     suite("drain", Tier::Extended, &["drain::"], [1, 6]).subject(&[
         "README.md",
-        "crates/drain/",
+        "crates/eviction/drain/",
         "docs/examples/drain-role.yaml",
         "docs/examples/shop.yaml",
         "docs/getting-started/quickstart.md",
@@ -370,7 +370,7 @@ pub(super) static STAGES: &[Stage] = &[
     .subject(&["tests/suites/default_policy/load.rs"]),
     suite("busy", Tier::Release, &["busy::"], [1, 1]).subject(&[
         "crates/cleanup/",
-        "crates/controllers/src/busy",
+        "crates/eviction/controllers/src/busy",
         "tests/suites/busy/",
     ]),
     suite("setbacks", Tier::Extended, &["setbacks::"], [1, 4]),
@@ -433,8 +433,8 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::NewestKubernetes])
     .subject(&[
-        "crates/controllers/src/eviction_requests",
-        "crates/decide/src/lifecycle",
+        "crates/eviction/controllers/src/eviction_requests",
+        "crates/eviction/holds/src/lifecycle",
         "tests/src/eviction_requests",
         "tests/suites/harness/instances.rs",
         "tests/suites/requests",

@@ -1,6 +1,6 @@
 //! Generates the table of eviction clients in `docs/integrations/other-tools.md`.
 
-use belay_decide::evictors::{User, known};
+use belay_holds::evictors::{User, known};
 
 use super::{assert_generated, cell, table};
 use crate::tests::docs::read;

@@ -15,37 +15,37 @@ const TEMPLATE: &str = include_str!("reasons.md.in");
 const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
     (
         "Forecast results",
-        "crates/forecast/src/report.rs",
+        "crates/eviction/forecast/src/report.rs",
         "ForecastResult",
     ),
     (
         "Forecast node results",
-        "crates/forecast/src/report.rs",
+        "crates/eviction/forecast/src/report.rs",
         "NodeResult",
     ),
     (
         "Forecast pod outcomes",
-        "crates/forecast/src/report.rs",
+        "crates/eviction/forecast/src/report.rs",
         "PodOutcome",
     ),
     (
         "Forecast severities",
-        "crates/forecast/src/report.rs",
+        "crates/eviction/forecast/src/report.rs",
         "Severity",
     ),
     (
         "Forecast findings",
-        "crates/forecast/src/report.rs",
+        "crates/eviction/forecast/src/report.rs",
         "FindingReason",
     ),
     (
         "Plan warnings",
-        "crates/plan-types/src/warning.rs",
+        "crates/consolidation/plan/src/warning.rs",
         "WarningReason",
     ),
     (
         "Price sources",
-        "crates/plan-types/src/prices.rs",
+        "crates/consolidation/plan/src/prices.rs",
         "PriceSource",
     ),
 ];
@@ -60,7 +60,7 @@ fn enum_variants(file: &str, name: &str) -> Vec<Entry> {
 
 /// Returns the reasons of `belay plan`, `belay fit` and `belay template`, which a macro defines.
 fn simulation_reasons() -> Vec<Entry> {
-    let source = read("crates/plan-types/src/reason.rs");
+    let source = read("crates/consolidation/plan/src/reason.rs");
     let (_, invocation) = source.split_once("\nreasons! {\n").unwrap();
     lists::variants(invocation.split_once("\n}\n").unwrap().0)
 }

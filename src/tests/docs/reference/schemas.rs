@@ -1,6 +1,6 @@
 //! Generates the JSON Schemas in `docs/reference/schemas/` from the types that `-o json` prints.
 
-use belay_inspect::explain;
+use belay_forecast_input::explain;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 
@@ -32,8 +32,8 @@ fn schemas_are_up_to_date() {
     assert_schema::<explain::workload::Report>("explain workload");
     assert_schema::<explain::workloads::Report>("explain workloads");
     assert_schema::<reports::Plan>("plan");
-    assert_schema::<belay_simulate::fit::FitReport>("fit");
-    assert_schema::<belay_simulate::template::TemplateReport>("template");
+    assert_schema::<belay_scheduler::fit::FitReport>("fit");
+    assert_schema::<belay_scheduler::template::TemplateReport>("template");
     assert_schema::<reports::Probe>("probe");
     assert_schema::<reports::Checked>("check-config");
     assert_schema::<reports::Cleanup>("cleanup");

@@ -44,11 +44,11 @@ fn file_affects_the_unit_tests_of_its_crate_and_of_the_dependents() {
     let affected = |file: &str| affected_packages(&packages, &[file.to_owned()]);
     for (file, expected) in [
         (
-            "crates/drain/src/run.rs",
+            "crates/eviction/drain/src/run.rs",
             "belay belay-cleanup belay-drain xtask",
         ),
         (
-            "crates/core/src/eviction/tests.rs",
+            "crates/base/kube-rules/src/eviction/tests.rs",
             "belay belay-core xtask",
         ),
         ("xtask/src/test.rs", "belay xtask xtask-cluster"),

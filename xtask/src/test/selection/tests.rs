@@ -93,9 +93,13 @@ fn unknown_stage_and_empty_selection_are_errors() {
 fn changed_runs_only_quick_stages_and_suggests_the_suites_of_the_files() {
     let packages = workspace::packages().unwrap();
     for (file, runs, suggests) in [
-        ("crates/drain/src/run.rs", "format lint unit", "drain"),
         (
-            "crates/webhook-server/src/lib.rs",
+            "crates/eviction/drain/src/run.rs",
+            "format lint unit",
+            "drain",
+        ),
+        (
+            "crates/base/webhook-server/src/lib.rs",
             "format lint unit",
             "certificate-modes certificates",
         ),

@@ -1,0 +1,705 @@
+//! Starts the watches that populate the caches of the webhook and the controller.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use belay_holds::busy::{Rule, WaitFor};
+use belay_holds::history::ARCHIVED_LABEL;
+use belay_holds::hold::Rules;
+use belay_holds::lifecycle;
+use belay_holds::view::hold::HoldView;
+use belay_holds::view::{GroupKind, ScalerKind, WorkloadKind};
+use belay_kube_rules::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
+use belay_resources::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
+use belay_resources::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::DynamicObject;
+use kube::core::{ApiResource, DeserializeGuard};
+use kube::runtime::watcher;
+use kube::{Api, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+
+use crate::apply::scaled_object;
+use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
+use crate::cache::index::{
+    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
+    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
+    TerminationSink, TerminationSource,
+};
+use crate::clock::Clock;
+use crate::project::cost::CostExclusions;
+use crate::project::intern::Interner;
+use crate::project::node_claim::node_claim;
+use crate::project::{self, termination};
+use crate::watch::discovery::{self, Resources, WatchedKind};
+use crate::watch::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    ReplicationControllerSubset, ServiceSubset,
+};
+use crate::watch::{Health, RuleHealth, Sink, Watches};
+
+/// The enabled capabilities, which determine the kinds that a server watches.
+pub struct WatchNeeds {
+    /// Whether evictions are held for handovers.
+    pub handovers: bool,
+    /// Whether evictions are held, for handovers or for busy pods.
+    pub holds: bool,
+    /// The deletion cost cache, if nodes are ranked.
+    pub costs: Option<DeletionCostCache>,
+    /// Pods that get no deletion cost from ranking.
+    pub exclusions: CostExclusions,
+}
+
+impl WatchNeeds {
+    /// Determines from the configuration what needs to be watched.
+    pub fn from_config(
+        config: &Config,
+        costs: Option<DeletionCostCache>,
+        exclusions: CostExclusions,
+    ) -> Self {
+        let busy = config.busy_hints.enabled;
+        let plans = config.consolidation.mode != ConsolidationMode::Off;
+        let is_all_disabled = !busy && costs.is_none() && !plans;
+
+        // With every capability disabled, the webhook must still respond and become ready.
+        let handovers = config.eviction_hold.enabled || is_all_disabled;
+        Self {
+            handovers,
+            holds: handovers || busy,
+            costs,
+            exclusions,
+        }
+    }
+}
+
+/// The health of the shared watches, grouped by the capability that needs them.
+#[derive(Default)]
+pub struct WatchHealth {
+    /// The watches that eviction decisions need. No decision is made until they have synced.
+    pub holds: Vec<Health>,
+    /// The watches that deletion costs need. Other capabilities work without them.
+    pub costs: Vec<Health>,
+}
+
+/// The name of the watch of EvictionHolds.
+pub const HOLDS_WATCH: &str = "EvictionHolds";
+
+/// The name of the watch of ReplicaSets.
+pub const REPLICA_SETS_WATCH: &str = "ReplicaSets";
+
+impl WatchHealth {
+    fn add(&mut self, health: Health, holds: bool, costs: bool) {
+        if costs {
+            self.costs.push(health.clone());
+        }
+        if holds {
+            self.holds.push(health);
+        }
+    }
+}
+
+/// Starts the main watches for eviction decisions and deletion costs. If both need pods, nodes or workloads, they share
+/// those watches. [`watch_busy_inputs`] and [`watch_cost_inputs`] start further ones.
+pub fn start_watches(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    needs: &WatchNeeds,
+) -> WatchHealth {
+    let handovers = needs.handovers;
+    let holds = needs.holds;
+    let costs = needs.costs.is_some();
+    let shared = SharedWatches {
+        watches,
+        index,
+        needs,
+        interner: Arc::default(),
+    };
+    let mut health = WatchHealth::default();
+
+    if holds || costs {
+        health.add(shared.watch_pods(), holds, costs);
+        // Without handovers, busy rules do not wait for nodes. Until this watch has synced, they assume that every node
+        // is being drained.
+        health.add(shared.watch_nodes(), handovers, costs);
+    }
+
+    if handovers || costs {
+        health.add(shared.watch_replica_sets(), handovers, costs);
+        // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
+        // Deployment's newest ReplicaSet repeats its annotations, and pods with an unknown owner keep their cost.
+        health.add(shared.watch_deployments(), handovers, false);
+    }
+    if costs {
+        let project =
+            |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
+        let sink = CostSink(needs.costs.clone());
+        watch_all(watches, "ReplicationControllers", project, sink);
+    }
+
+    if holds {
+        health.holds.extend(watch_hold_kinds(watches, index));
+        health
+            .holds
+            .extend(watch_terminations(watches, index, resources));
+    }
+    if handovers {
+        health
+            .holds
+            .extend(watch_handover_kinds(watches, index, resources));
+    }
+
+    health
+}
+
+/// The inputs of the watches that feed both the index and the deletion cost cache. An object is projected only for the
+/// caches that need it.
+struct SharedWatches<'a> {
+    watches: &'a Watches,
+    index: &'a Index,
+    needs: &'a WatchNeeds,
+    interner: Arc<Interner>,
+}
+
+impl SharedWatches<'_> {
+    fn watch_pods(&self) -> Health {
+        let holds = self.needs.holds;
+        let costs = self.needs.costs.is_some();
+        let exclusions = self.needs.exclusions.clone();
+        let interner = Arc::clone(&self.interner);
+
+        let project = move |pod: &PodSubset| {
+            let mut view = holds.then(|| project::pod(pod, costs));
+            let mut cost_pod = costs.then(|| project::cost::pod(pod, &exclusions, Clock::wall()));
+            interner.pod(view.as_mut(), cost_pod.as_mut());
+            Some((view, cost_pod))
+        };
+        watch_all(self.watches, "pods", project, self.both_caches())
+    }
+
+    fn watch_nodes(&self) -> Health {
+        let holds = self.needs.holds;
+        let costs = self.needs.costs.is_some();
+        let interner = Arc::clone(&self.interner);
+
+        let project = move |node: &NodeSubset| {
+            let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
+            let mut observed = holds.then(|| ObservedNode {
+                view: project::node(node),
+                at: Clock::wall(),
+            });
+
+            if let Some(observed) = &mut observed {
+                interner.node(&mut observed.view);
+            }
+            if let Some(facts) = &mut cost {
+                interner.node_facts(facts);
+            }
+            Some((observed, cost))
+        };
+        watch_all(self.watches, "nodes", project, self.both_caches())
+    }
+
+    fn watch_replica_sets(&self) -> Health {
+        let handovers = self.needs.handovers;
+        let costs = self.needs.costs.is_some();
+        let interner = Arc::clone(&self.interner);
+
+        let project = move |set: &ReplicaSetSubset| {
+            let mut cost = costs.then(|| project::cost::set(set));
+            let mut view = handovers.then(|| project::replica_set(set));
+
+            if let Some(view) = &mut view {
+                interner.replica_set(view);
+            }
+            if let Some(known) = &mut cost {
+                interner.replica_set_uid(&mut known.set.uid);
+            }
+            Some((view, cost))
+        };
+        watch_all(
+            self.watches,
+            REPLICA_SETS_WATCH,
+            project,
+            self.both_caches(),
+        )
+    }
+
+    fn watch_deployments(&self) -> Health {
+        let handovers = self.needs.handovers;
+        let costs = self.needs.costs.is_some();
+
+        let project = move |deployment: &DeploymentSubset| {
+            let view = handovers.then(|| project::deployment(deployment));
+            let cost = costs.then(|| project::cost::deployment(deployment));
+            Some((view, cost))
+        };
+        watch_all(self.watches, "Deployments", project, self.both_caches())
+    }
+
+    fn both_caches(&self) -> TeeSink<IndexSink, CostSink> {
+        TeeSink(
+            IndexSink(self.index.clone()),
+            CostSink(self.needs.costs.clone()),
+        )
+    }
+}
+
+/// Watches all objects of a kind, in all namespaces.
+fn watch_all<K, V>(
+    watches: &Watches,
+    what: &'static str,
+    project: impl Fn(&K) -> Option<V> + Send + Sync + 'static,
+    sink: impl Sink<V> + 'static,
+) -> Health
+where
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
+    V: Send + 'static,
+{
+    let api = Api::all(watches.client.clone());
+    watches.start(what, api, watcher::Config::default(), project, sink)
+}
+
+/// Watches the EvictionHolds that are not archived, and the namespaces that Belay ignores.
+fn watch_hold_kinds(watches: &Watches, index: &Index) -> [Health; 2] {
+    let holds = watches.start(
+        HOLDS_WATCH,
+        Api::all(watches.client.clone()),
+        watcher::Config::default().labels(&format!("!{ARCHIVED_LABEL}")),
+        hold,
+        IndexSink(index.clone()),
+    );
+
+    let namespaces = watches.start(
+        "namespaces",
+        Api::all(watches.client.clone()),
+        watcher::Config::default().labels(IGNORE_SELECTOR),
+        |namespace: &Namespace| Some(IgnoredNamespace(namespace.name_any().into())),
+        IndexSink(index.clone()),
+    );
+
+    // Optional, because custom RBAC may not grant access to namespaces.
+    [holds, namespaces.optional()]
+}
+
+/// Watches the objects in which Karpenter announces when a node starts or terminates. Both watches are optional,
+/// because custom RBAC may not grant these kinds.
+fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -> [Health; 2] {
+    let sink = TerminationSink {
+        index: index.clone(),
+        source: TerminationSource::SpotEvent,
+    };
+    let events: Api<DynamicObject> = Api::namespaced_with(
+        watches.client.clone(),
+        termination::NODE_EVENT_NAMESPACE,
+        &ApiResource::erase::<Event>(&()),
+    );
+    let warnings = watcher::Config::default().fields(termination::NODE_EVENT_SELECTOR);
+    let interruption = |event: &DynamicObject| Some(termination::interruption(event));
+    let interruptions = watches.start("spot interruptions", events, warnings, interruption, sink);
+
+    let kind = WatchedKind::from(GroupKind::new("karpenter.sh", "NodeClaim"))
+        .with_purpose("node terminations");
+    let claims = discovery::follow(
+        watches,
+        resources.clone(),
+        kind,
+        |claim: &DynamicObject| node_claim(claim, Clock::wall()),
+        NodeClaimSink(index.clone()),
+    );
+
+    [interruptions.optional(), claims.optional()]
+}
+
+/// Starts the watches that only handovers need.
+fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources) -> Vec<Health> {
+    let index_sink = || IndexSink(index.clone());
+    let autoscaler_sink = |scaler_kind| AutoscalerSink {
+        index: index.clone(),
+        scaler_kind,
+    };
+
+    let required = [
+        watch_all(
+            watches,
+            "HandoverPolicies",
+            |object| Some(policy(object)),
+            index_sink(),
+        ),
+        watch_all(
+            watches,
+            "HorizontalPodAutoscalers",
+            |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
+            autoscaler_sink(ScalerKind::HorizontalPodAutoscaler),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            scaled_object(),
+            project::autoscaler::scaled_object,
+            autoscaler_sink(ScalerKind::ScaledObject),
+        ),
+    ];
+
+    // Optional, because custom RBAC may not grant these kinds, and the Deployments that opt in work without them.
+    index.expect_budgets();
+    let optional = [
+        watch_all(
+            watches,
+            "PodDisruptionBudgets for the default policy",
+            |budget| Some(project::selectors::budget(budget)),
+            index_sink(),
+        ),
+        watches.start(
+            "protected namespaces",
+            Api::all(watches.client.clone()),
+            watcher::Config::default().labels(PROTECT_SELECTOR),
+            |namespace: &Namespace| Some(ProtectedNamespace(namespace.name_any().into())),
+            index_sink(),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            project::rollout::kind(),
+            project::rollout::rollout,
+            index_sink(),
+        ),
+        watch_all(
+            watches,
+            "PersistentVolumeClaims",
+            |claim| Some(project::claim(claim)),
+            index_sink(),
+        ),
+        watch_all(
+            watches,
+            "StatefulSets",
+            |set| Some(project::stateful_set(set)),
+            index_sink(),
+        ),
+    ];
+
+    required
+        .into_iter()
+        .chain(optional.map(Health::optional))
+        .collect()
+}
+
+/// Watches the Services, which the admission of new pods depends on. Until they are listed, no pod gets a sleep.
+pub fn watch_services(watches: &Watches, index: &Index) -> Health {
+    let project = |service: &ServiceSubset| Some(project::selectors::service(service));
+    watch_all(watches, "Services", project, IndexSink(index.clone())).optional()
+}
+
+/// Returns the Eviction kind, pinned to the API version that Belay supports.
+fn evictions() -> WatchedKind {
+    WatchedKind::only_in(lifecycle::eviction(), lifecycle::VERSION)
+}
+
+/// Watches the Evictions created for EvictionRequests, if the API server serves them.
+pub fn watch_evictions(watches: &Watches, index: &Index, resources: &Resources) -> Health {
+    discovery::follow(
+        watches,
+        resources.clone(),
+        evictions(),
+        project::lifecycle::eviction,
+        IndexSink(index.clone()),
+    )
+}
+
+/// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
+pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
+    discovery::track_served(watches, resources.clone(), evictions())
+}
+
+/// Watches the additional inputs of deletion costs: PodDisruptionBudgets, and Karpenter's resources if installed.
+pub fn watch_cost_inputs(
+    watches: &Watches,
+    resources: &Resources,
+    costs: &DeletionCostCache,
+) -> Vec<Health> {
+    let sink = || CostSink(Some(costs.clone()));
+    let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
+    let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
+
+    vec![
+        watch_all(watches, "PodDisruptionBudgets", budget, sink()),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            kind("NodeClaim"),
+            project::cost::claim,
+            sink(),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            kind("NodePool"),
+            project::cost::pool,
+            sink(),
+        ),
+    ]
+}
+
+/// Watches the ConsolidationPlan that deletion costs follow. Every process that ranks nodes watches it, so that all
+/// compute the same ranks.
+pub fn watch_consolidation_plan(
+    watches: &Watches,
+    resources: &Resources,
+    costs: &DeletionCostCache,
+    config: Consolidation,
+) -> Health {
+    let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
+    let planned_nodes = move |plan: &DynamicObject| project::cost::plan(plan, &config);
+    discovery::follow(
+        watches,
+        resources.clone(),
+        kind,
+        planned_nodes,
+        CostSink(Some(costs.clone())),
+    )
+}
+
+/// Watches the inputs of busy rules: the full pods that each rule selects, and the objects that it reads.
+pub fn watch_busy_inputs(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    selectors: &Arc<Vec<RuleSelector>>,
+    rules: &Rules,
+) -> RuleHealth {
+    let pods: Api<DynamicObject> =
+        Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
+    let owners = watch_owners(watches, index, resources);
+    let linked = watch_all_linked(watches, index, &pods);
+
+    // Rules that read the same objects share one watch.
+    let mut related = BTreeMap::new();
+    let mut members = None;
+    let mut health = RuleHealth::default();
+    for (rule_index, (rule, selector)) in index.rules().iter().zip(selectors.iter()).enumerate() {
+        let name = &rule.spec.name;
+        let selected = watch_rule(watches, index, &pods, rule_index, name, selector, rules);
+        health.pods.push(selected);
+
+        let mut inputs: Vec<_> = rule
+            .owner_kinds()
+            .filter_map(|kind| owners.get(kind))
+            .cloned()
+            .collect();
+        if let Some(label) = &rule.spec.linked_label {
+            inputs.extend(linked.get(label.as_str()).cloned());
+        }
+        if let Some(kind) = rule.spec.related.as_ref().map(|related| &related.kind) {
+            let watch = related
+                .entry(kind)
+                .or_insert_with(|| watch_related(watches, index, resources, kind));
+            inputs.push(watch.clone());
+        }
+        if rule.spec.wait_for == WaitFor::StatefulSet {
+            let watch = members.get_or_insert_with(|| watch_members(watches, index));
+            inputs.push(watch.clone());
+        }
+        health.inputs.push(inputs);
+    }
+
+    health
+}
+
+/// Starts one watch for each kind of owner that a rule reads.
+fn watch_owners(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+) -> BTreeMap<GroupKind, Health> {
+    let kinds: BTreeSet<_> = index.rules().iter().flat_map(Rule::owner_kinds).collect();
+
+    let mut owners = BTreeMap::new();
+    for kind in kinds {
+        let sink = OwnerSink {
+            index: index.clone(),
+            kind: kind.clone(),
+        };
+        let fields = sink.fields();
+        let project = move |owner: &DynamicObject| project::busy::owner(owner, &fields);
+        let health = discovery::follow(watches, resources.clone(), kind.clone(), project, sink);
+        owners.insert(kind.clone(), health);
+    }
+    owners
+}
+
+/// Starts one watch for each label with which a rule links pods.
+fn watch_all_linked<'a>(
+    watches: &Watches,
+    index: &'a Index,
+    pods: &Api<DynamicObject>,
+) -> BTreeMap<&'a str, Health> {
+    let labels: BTreeSet<_> = index
+        .rules()
+        .iter()
+        .filter_map(|rule| rule.spec.linked_label.as_deref())
+        .collect();
+
+    let mut linked = BTreeMap::new();
+    for label in labels {
+        linked.insert(label, watch_linked(watches, index, pods, label));
+    }
+    linked
+}
+
+/// Page size for lists of related objects. A page is decoded completely before its objects are reduced.
+const RELATED_PAGE_SIZE: u32 = 100;
+
+fn watch_related(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    kind: &GroupKind,
+) -> Health {
+    let sink = RelatedSink {
+        index: index.clone(),
+        kind: kind.clone(),
+        resources: resources.clone(),
+    };
+    let kind =
+        WatchedKind::from(kind.clone()).with_list_options("busy rules", None, RELATED_PAGE_SIZE);
+    discovery::follow(watches, resources.clone(), kind, sink.projection(), sink)
+}
+
+fn watch_members(watches: &Watches, index: &Index) -> Health {
+    let pods = Api::all(watches.client.clone());
+    let config = watcher::Config::default().labels(MEMBER_LABEL);
+    let project = |pod: &PodSubset| Some(project::member::member(pod));
+    watches.start(
+        "pods of StatefulSets",
+        pods,
+        config,
+        project,
+        MemberSink(index.clone()),
+    )
+}
+
+/// Watches the pods that match a rule's label selector. Caches only those in namespaces that the rule covers and that
+/// `hold_rules` does not exclude.
+fn watch_rule(
+    watches: &Watches,
+    index: &Index,
+    pods: &Api<DynamicObject>,
+    rule_index: usize,
+    name: &str,
+    rule_selector: &RuleSelector,
+    hold_rules: &Rules,
+) -> Health {
+    let rules = Arc::clone(index.rules());
+    let selector = rule_selector.clone();
+    let hold_rules = hold_rules.clone();
+    let project = move |pod: &DynamicObject| {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        if !selector.covers(namespace) || hold_rules.excludes(namespace) {
+            return None;
+        }
+        let rule = rules.get(rule_index)?;
+        Some(project::busy::pod(pod, rule, Clock::wall()))
+    };
+
+    let config = watcher::Config::default().labels_from(&rule_selector.selector);
+    let sink = BusyPodSink {
+        index: index.clone(),
+        rule: rule_index,
+    };
+    watches.start_named(
+        "busy pods",
+        format!("pods of rule {name}").into(),
+        pods.clone(),
+        config,
+        project,
+        sink,
+    )
+}
+
+/// Watches the pods that are linked to others by a label.
+fn watch_linked(
+    watches: &Watches,
+    index: &Index,
+    pods: &Api<DynamicObject>,
+    label: &str,
+) -> Health {
+    let sink = LinkedSink {
+        index: index.clone(),
+        label: label.into(),
+    };
+    let fields = sink.fields();
+    let key = label.to_owned();
+    let project = move |pod: &DynamicObject| project::busy::linked(pod, &key, &fields);
+
+    let config = watcher::Config::default().labels(label);
+    let display_name = format!("pods linked by {label}").into();
+    watches.start_named(
+        "linked pods",
+        display_name,
+        pods.clone(),
+        config,
+        project,
+        sink,
+    )
+}
+
+/// Converts a HandoverPolicy for the cache. A policy written for a newer version of Belay can contain unknown values.
+/// Such a policy selects nothing and reports why, and does not affect other policies.
+pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
+    let (readable, problem) = match &policy.0 {
+        Ok(policy) => (policy.clone(), None),
+        Err(invalid) => {
+            let mut blank = HandoverPolicy::new("", HandoverPolicySpec::default());
+            blank.metadata = invalid.metadata.clone();
+            let problem = format!(
+                "this version of Belay cannot read the policy: {}",
+                invalid.error
+            );
+            (blank, Some(problem))
+        }
+    };
+
+    let spec = &readable.spec;
+    let name = spec.target_ref.as_ref().map(|target| match target.kind {
+        TargetKind::Deployment => WorkloadKind::Deployment.qualified(&target.name),
+        TargetKind::Rollout => WorkloadKind::Rollout.qualified(&target.name),
+    });
+    let target = match problem {
+        Some(problem) => PolicyTarget::Invalid(problem),
+        None => PolicyTarget::parse(name.as_deref(), spec.selector.as_ref()),
+    };
+
+    let meta = &readable.metadata;
+    Policy {
+        view: project::policy(&readable),
+        target,
+        generation: meta.generation.unwrap_or_default(),
+        resource_version: meta.resource_version.clone().unwrap_or_default(),
+        uid: meta.uid.clone().unwrap_or_default(),
+        status: readable.status.clone(),
+    }
+}
+
+/// Converts an EvictionHold for the cache. Skips a hold that cannot be parsed, such as one from a newer version.
+pub fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
+    match &hold.0 {
+        Ok(hold) => Some(project::hold(hold)),
+        Err(invalid) => {
+            let name = invalid.metadata.name.as_deref().unwrap_or_default();
+            let namespace = invalid.metadata.namespace.as_deref().unwrap_or_default();
+            tracing::warn!(
+                %namespace,
+                hold = %name,
+                error = %invalid.error,
+                "ignoring an unparsable EvictionHold; unless you rolled Belay back, check that the webhook and the \
+                 controller run the same version"
+            );
+            None
+        }
+    }
+}

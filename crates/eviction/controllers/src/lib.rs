@@ -1,0 +1,97 @@
+//! Belay's control loops. A typical one watches for changes, decides with `belay-holds` and writes through the
+//! applier.
+
+pub mod busy;
+pub mod busy_pods;
+pub mod certificates;
+pub mod config_check;
+pub mod costs;
+pub mod eviction_requests;
+pub mod execute;
+pub mod handover;
+pub mod history;
+pub mod plan;
+pub mod policies;
+pub mod probe;
+pub mod queue;
+pub mod standby;
+mod uncached;
+pub mod unprotected;
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use belay_holds::action::{Event, Reference};
+use kube::Client;
+
+use belay_cache::apply::Applier;
+use belay_cache::cache::index::{Dirty, Index};
+use belay_cache::lease::Leadership;
+use belay_cache::metrics::Metrics;
+use belay_cache::settings::Settings;
+use belay_cache::watch::Health;
+
+/// A control loop, which runs when it is polled. An `async fn` would be compiled in the crate that polls it, without
+/// this crate's optimization for size.
+pub type ControlLoop = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The dependencies that most controllers share.
+#[derive(Clone)]
+pub struct Shared {
+    /// The client for reading objects that are not cached.
+    pub client: Client,
+    /// The object cache.
+    pub index: Index,
+    /// The keys that changed in `index`.
+    pub dirty: Dirty,
+    pub applier: Arc<Applier>,
+    /// The current configuration.
+    pub settings: Arc<ArcSwap<Settings>>,
+    pub leadership: Arc<Leadership>,
+    pub metrics: Arc<Metrics>,
+    /// Health of the watches that fill `index`, except for those of busy rules.
+    pub health: Vec<Health>,
+}
+
+impl Shared {
+    /// Returns whether the controller has permission to write the namespace's pods and workloads. In other namespaces, the
+    /// cleanup Job removes Belay's records.
+    fn is_in_scope(&self, namespace: &str) -> bool {
+        belay_holds::hold::is_in_scope(&self.settings.load().rules.scope, namespace)
+    }
+
+    /// Returns whether the configuration or the namespace's label excludes the namespace from holds and hints.
+    fn excludes(&self, namespace: &str) -> bool {
+        self.settings.load().rules.excludes(namespace) || self.index.ignores(namespace)
+    }
+}
+
+/// The pod that this process runs in. It is the target of Events that concern no other object.
+#[derive(Clone, Debug, Default)]
+pub struct OwnPod {
+    pub namespace: String,
+    pub name: String,
+    pub uid: String,
+}
+
+impl OwnPod {
+    /// Builds an Event about this pod.
+    pub fn event(
+        &self,
+        warning: bool,
+        reason: &'static str,
+        action: &'static str,
+        note: String,
+    ) -> Event {
+        Event {
+            namespace: self.namespace.clone(),
+            regarding: Reference::pod(&self.name, &self.uid),
+            related: None,
+            warning,
+            reason,
+            action,
+            note,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Finds the workloads whose replacement pod a ResourceQuota would reject.
+//!
+//! The replacement is assumed to use as much quota as a running pod. Unlike the template, that pod has the defaults of
+//! LimitRanges and the containers that webhooks inject.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use belay_cache::apply::{ApplyError, with_timeout};
+use belay_cache::cache::index::Dirty;
+use belay_cache::watch::{Sink, Watches};
+use belay_objects::{PodSpec, ResourceQuota};
+use k8s_openapi::api::core::v1 as core;
+use kube::api::{ApiResource, DynamicObject};
+use kube::runtime::watcher;
+use kube::{Api, Client};
+use parking_lot::Mutex;
+
+/// Returns the API resource of ResourceQuotas.
+pub fn resource() -> ApiResource {
+    ApiResource::erase::<core::ResourceQuota>(&())
+}
+
+/// Parses a ResourceQuota. Returns `None` if it is malformed.
+pub fn project(quota: &DynamicObject) -> Option<ResourceQuota> {
+    serde_json::to_value(quota)
+        .and_then(serde_json::from_value)
+        .ok()
+}
+
+/// Reads the spec of a running pod.
+pub async fn read_spec(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> Result<PodSpec, ApplyError> {
+    let pods: Api<DynamicObject> = Api::namespaced_with(
+        client.clone(),
+        namespace,
+        &ApiResource::erase::<core::Pod>(&()),
+    );
+    let object = format!("Pod {namespace}/{name}");
+    let pod = with_timeout(object.clone(), pods.get(name)).await?;
+
+    serde_json::from_value(pod.data["spec"].clone()).map_err(|error| ApplyError::Refused {
+        object,
+        message: error.to_string(),
+    })
+}
+
+/// The cached ResourceQuotas by namespace and name. A change enqueues the namespace's policies. Cheap to clone.
+#[derive(Clone)]
+pub struct Quotas {
+    by_namespace: Arc<Mutex<HashMap<String, BTreeMap<String, ResourceQuota>>>>,
+    dirty: Dirty,
+}
+
+impl Quotas {
+    /// Creates an empty cache.
+    pub fn new(dirty: Dirty) -> Self {
+        Self {
+            by_namespace: Arc::default(),
+            dirty,
+        }
+    }
+
+    /// Starts the watch that fills the cache. Nothing waits for it, because custom RBAC may not grant it.
+    pub fn watch(&self, watches: &Watches) {
+        let api = Api::all_with(watches.client.clone(), &resource());
+        watches.start(
+            "ResourceQuotas",
+            api,
+            watcher::Config::default(),
+            project,
+            self.clone(),
+        );
+    }
+
+    pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {
+        match self.by_namespace.lock().get(namespace) {
+            Some(quotas) => quotas.values().cloned().collect(),
+            None => Vec::new(),
+        }
+    }
+}
+
+impl Sink<ResourceQuota> for Quotas {
+    fn replace(&mut self, quotas: Vec<ResourceQuota>) {
+        let mut listed: HashMap<String, BTreeMap<_, _>> = HashMap::new();
+        for quota in quotas {
+            listed
+                .entry(quota.metadata.namespace.clone())
+                .or_default()
+                .insert(quota.metadata.name.clone(), quota);
+        }
+
+        let mut current = self.by_namespace.lock();
+        let previous = std::mem::replace(&mut *current, listed);
+        for namespace in previous.keys().chain(current.keys()) {
+            self.dirty.mark_policies(namespace);
+        }
+    }
+
+    fn apply(&mut self, quota: ResourceQuota) {
+        let namespace = quota.metadata.namespace.clone();
+        self.by_namespace
+            .lock()
+            .entry(namespace.clone())
+            .or_default()
+            .insert(quota.metadata.name.clone(), quota);
+        self.dirty.mark_policies(&namespace);
+    }
+
+    fn delete(&mut self, quota: ResourceQuota) {
+        let mut by_namespace = self.by_namespace.lock();
+        let namespace = &quota.metadata.namespace;
+        if let Some(quotas) = by_namespace.get_mut(namespace) {
+            quotas.remove(&quota.metadata.name);
+            if quotas.is_empty() {
+                by_namespace.remove(namespace);
+            }
+        }
+        self.dirty.mark_policies(namespace);
+    }
+}

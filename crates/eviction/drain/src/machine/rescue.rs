@@ -1,0 +1,209 @@
+//! Ends an overdue outage whose pod does not start on an updated node, by moving that pod to a node without the update.
+//!
+//! The first rescue stops the run. The run then also rescues its other outages, and ends only after all of them.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use belay_forecast::WorkloadId;
+use belay_forecast_input::node_fit::TargetQuery;
+use belay_holds::view::MAX_PENDING;
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::health;
+use super::pause::{Flow, Pause};
+use super::requests::Freshness;
+use crate::event::EventKind;
+use crate::pod::Pod;
+use crate::protocol::{ErrorKind, Reply, Request, Stop};
+use crate::start_events::Activity;
+
+/// How often the cluster is read while the pod fits no node without the update.
+const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Rescues {
+    /// Each workload gets one.
+    all: BTreeMap<WorkloadId, Rescue>,
+}
+
+struct Rescue {
+    pod: Rc<Pod>,
+    since: Timestamp,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Evicting,
+    Recovering,
+    Ended,
+}
+
+impl Rescues {
+    pub(super) fn is_in_progress(&self) -> bool {
+        self.all.values().any(|one| one.stage != Stage::Ended)
+    }
+
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        for rescue in self.all.values_mut() {
+            rescue.advance(cx);
+        }
+
+        let may_start = cx.run.stop.is_none() || self.is_in_progress();
+        if !may_start || cx.observed.signal.is_some() || cx.await_watches().is_err() {
+            return;
+        }
+        for pod in self.stuck_pods(cx) {
+            // The next step repeats a request that has failed.
+            if matches!(can_be_rescued(cx, &pod), Ok(true)) {
+                self.start(cx, &pod);
+            }
+        }
+    }
+
+    /// Returns a pod of each workload that is down, if it has started no container on its updated node.
+    fn stuck_pods(&self, cx: &Context<'_>) -> Vec<Rc<Pod>> {
+        let mut pods = Vec::new();
+        for (workload, proof) in cx.updates.proofs().open() {
+            let Some(outages) = cx.run.outages.workloads.get(workload) else {
+                continue;
+            };
+            let outage = outages.without_pod;
+            // A dead watch would look the same.
+            let is_due = match outage.overdue_since {
+                Some(since) => cx.is_listed_since(since),
+                None => outage.since.is_some() && self.is_in_progress(),
+            };
+            if !is_due || self.all.contains_key(workload) {
+                continue;
+            }
+
+            let is_stuck = |pod: &&Rc<Pod>| {
+                let is_current = cx
+                    .observed
+                    .cache
+                    .pod(&pod.name())
+                    .is_some_and(|cached| cached.uid() == pod.uid());
+                is_current && !pod.start.has_started && !health::is_waived(cx, pod)
+            };
+            pods.extend(proof.pods.values().find(is_stuck).cloned());
+        }
+        pods
+    }
+
+    fn start(&mut self, cx: &mut Context<'_>, pod: &Rc<Pod>) {
+        let node = pod.view.node.as_deref().unwrap_or_default();
+        let updated: Vec<String> = cx
+            .observed
+            .nodes
+            .iter()
+            .map(|node| node.name().to_owned())
+            .filter(|name| cx.is_updated(name))
+            .collect();
+
+        let mut message = format!(
+            "{} is down, because pod {} does not start on updated node {node}{}. Belay evicts it, so that it can start on \
+             a node without the update",
+            pod.workload,
+            pod.name(),
+            health::describe_symptom(cx, pod)
+        );
+        if let Some(advice) = health::cordon_suspects(cx, updated) {
+            message = format!("{message}. {advice}");
+        }
+        cx.updates.note_rescue();
+        cx.stop(node, Stop::Failed(message));
+
+        let rescue = Rescue {
+            pod: Rc::clone(pod),
+            since: cx.now,
+            stage: Stage::Evicting,
+        };
+        self.all.insert(pod.workload.clone(), rescue);
+    }
+}
+
+/// Returns whether the pod makes no progress, and fits a node without the update.
+fn can_be_rescued(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
+    if pod.view.is_active() && is_progressing(cx, pod)? {
+        return Ok(false);
+    }
+
+    // The stop reverts the cordon of each node whose command has not started.
+    let mut reopened = cx.run.in_progress.clone();
+    reopened.retain(|name| {
+        !cx.proposal.is_cordoned(name) || cx.proposal.unfinished().contains_key(name)
+    });
+    let request = Request::FindTargets(TargetQuery {
+        pod: pod.name(),
+        reopened,
+    });
+    let freshness = Freshness::Polled(cx.run.started_at, POLL_INTERVAL);
+    let Reply::NodeNames(targets) = &*cx.read(request, freshness)? else {
+        return Err(Pause::wrong_reply());
+    };
+
+    cx.refresh_nodes()?;
+    Ok(targets.iter().any(|name| !cx.is_updated(name)))
+}
+
+fn is_progressing(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
+    Ok(match cx.start_events(pod)?.latest {
+        Activity::Working => true,
+        // The attachment of a volume can take minutes.
+        Activity::Waiting => {
+            !pod.claims.is_empty() && pod.time_on_node(cx.server_time()) < MAX_PENDING
+        }
+        Activity::Failed(_) => false,
+    })
+}
+
+impl Rescue {
+    fn advance(&mut self, cx: &mut Context<'_>) {
+        if self.stage == Stage::Evicting && self.await_eviction(cx).is_ok() {
+            return;
+        }
+
+        let elapsed = cx.elapsed(self.since);
+        let has_expired = elapsed >= MAX_PENDING || cx.timeout.is_exceeded(elapsed);
+        let is_back = cx.observed.cache.ready_pods(&self.pod.workload) > 0;
+        if is_back || has_expired || cx.observed.signal.is_some() {
+            self.stage = Stage::Ended;
+        }
+    }
+
+    /// Evicts the pod once the cordons are written, unless it has started meanwhile.
+    fn await_eviction(&mut self, cx: &mut Context<'_>) -> Flow {
+        cx.await_all_marks()?;
+        cx.await_watches()?;
+        let cached = cx.observed.cache.pod(&self.pod.name());
+        let has_started = cached.is_some_and(|pod| pod.start.has_started);
+        if has_started || self.pod.view.is_finished() {
+            self.stage = Stage::Recovering;
+            return Ok(());
+        }
+
+        let node = self.pod.view.node.as_deref().unwrap_or_default();
+        let request = Request::Evict(self.pod.view.object());
+        let freshness = Freshness::Since(self.since);
+        self.stage = match cx.outbox.requests.fetch(request, freshness, cx.now)? {
+            Ok(_) => {
+                cx.emit_for_pod(EventKind::Evicted, node, self.pod.name());
+                Stage::Recovering
+            }
+            Err(failure) if failure.kind == ErrorKind::Gone => Stage::Recovering,
+            Err(failure) if failure.kind == ErrorKind::Unavailable => return Err(Pause::Pending),
+            Err(failure) => {
+                let message = format!(
+                    "cannot evict pod {}, so delete it yourself: {failure}",
+                    self.pod.name()
+                );
+                cx.warn(node, message);
+                Stage::Ended
+            }
+        };
+        Ok(())
+    }
+}

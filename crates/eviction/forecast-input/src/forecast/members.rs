@@ -1,0 +1,74 @@
+//! Finds the StatefulSet pods that a busy rule holds for the other members. This needs no live cluster.
+
+use belay_forecast::{BusyHold, Facts, Workload};
+use belay_kube_rules::duration::saturating_seconds;
+use belay_objects::Pod;
+use belay_resources::config::MemberRules;
+use jiff::Timestamp;
+
+use super::indexes::PodIndex;
+use super::installation::Installation;
+
+pub(super) struct Members {
+    rules: MemberRules,
+    pods: Vec<Member>,
+}
+
+/// A pod of a StatefulSet.
+struct Member {
+    position: PodIndex,
+    hold: Option<BusyHold>,
+    readiness_changed_at: Option<Timestamp>,
+}
+
+impl Members {
+    pub(super) fn new(installation: &Installation) -> Self {
+        Self {
+            rules: installation.config.busy_hints.member_rules(),
+            pods: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_pod(&mut self, pod: &Pod, position: PodIndex, workload: &Workload) {
+        if !workload.is_stateful_set() {
+            return;
+        }
+
+        let hold = self
+            .rules
+            .find(&pod.metadata.namespace, &pod.metadata.labels)
+            .map(|rule| BusyHold {
+                rule: rule.name.clone(),
+                limit_seconds: u32::try_from(rule.max_busy.as_secs()).unwrap_or(u32::MAX),
+            });
+        let ready = pod
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == "Ready");
+        let readiness_changed_at = ready
+            .and_then(|ready| ready.last_transition_time)
+            .or(pod.metadata.creation_timestamp);
+
+        self.pods.push(Member {
+            position,
+            hold,
+            readiness_changed_at,
+        });
+    }
+
+    /// Sets each member's hold and the age of its readiness. Call this after all namespaces have been added to the
+    /// installation, because pods in excluded namespaces get no hold.
+    pub(super) fn apply(self, installation: &Installation, now: Timestamp, facts: &mut Facts) {
+        for member in self.pods {
+            let pod = &mut facts.pods[member.position.0];
+            let namespace = &facts.workloads[pod.workload].namespace;
+            if !installation.settings.rules.excludes(namespace) {
+                pod.member_hold = member.hold;
+            }
+            pod.readiness_age_seconds = member
+                .readiness_changed_at
+                .map(|time| saturating_seconds(now.duration_since(time).as_secs()));
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Keeps Karpenter from launching a node for both a held pod and its replacement.
+//!
+//! Karpenter provisions for each pod of a terminating node, unless the pod has `karpenter.sh/do-not-disrupt`. Belay uses
+//! the annotation's duration form as a *lease*. Karpenter does not evict a pod that has a lease, so [`super::marks`]
+//! does that at the hold's end. If the eviction is denied or Belay is down, the lease expires, and Karpenter continues.
+//!
+//! A pod that waits for its turn has no replacement yet, so Karpenter must still provision for it.
+//!
+//! Karpenter ignores a duration before version 1.12 (kubernetes-sigs/karpenter#2874). See [`super::churn`].
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use belay_kube_rules::duration::saturating_seconds;
+use jiff::Timestamp;
+
+use super::plan::{Input, Plan};
+use super::scale;
+use super::situation::Workload;
+use crate::action::Action;
+use crate::drain::{is_requested_by_karpenter, is_unrequested};
+use crate::evictors::ScaleUpExemption;
+use crate::view::hold::HoldView;
+use crate::view::{DoNotDisruptMark, PodView, Strategy};
+
+/// Karpenter reads a duration since this minor version of 1.x.
+pub const MIN_KARPENTER_MINOR: u16 = 12;
+
+/// Half of the notice period of a Spot instance on AWS, which can start while Belay is down.
+const LEASE_SECONDS: i64 = 60;
+
+/// The lease is renewed this long before it expires, which covers a change of the leader.
+const RENEW_SECONDS: i64 = 30;
+
+/// How long a lease outlasts the deadline of a terminating node, so that Belay can evict the pod first. If Belay is
+/// down, the pod loses this much of its grace period.
+const EVICTION_SECONDS: i64 = 5;
+
+/// Treats Karpenter as having requested the evictions from a node that has a deadline, except those that another value of
+/// the annotation prevents. Karpenter is terminating that node, so a pod needs a lease even before its turn comes. The
+/// lease then prevents the real request.
+pub(super) fn assume_requests(
+    input: &Input<'_>,
+    holds: &mut [(Cow<'_, HoldView>, Option<&PodView>)],
+) {
+    let Some(workload) = input.workload else {
+        return;
+    };
+
+    for (hold, victim) in holds {
+        let is_terminated_by_karpenter = hold.spec.scale_up_exemption()
+            == Some(ScaleUpExemption::DoNotDisrupt)
+            && workload.node_deadline(&hold.spec.victim_node).is_some();
+        let awaits_request = is_unrequested(hold)
+            && !hold.status.phase.is_released()
+            && victim.is_some_and(|victim| victim.active_other_end(input.now).is_none());
+        if is_terminated_by_karpenter && awaits_request {
+            hold.to_mut().status.last_requested_at = Some(input.now);
+        }
+    }
+}
+
+/// Sets or renews the leases of ready, held pods that have a replacement and that Karpenter waits to evict, if Belay
+/// can mark pods. Removes other leases, except a running lease of a released pod. Skips inactive pods, and those that
+/// `belay drain` detached.
+pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
+    let can_mark = input
+        .protection
+        .is_some_and(|protection| protection.settings.can_mark_pods());
+    let mut surplus = surplus_pods(input, workload, plan);
+
+    for (hold, victim) in input.holds.iter().copied() {
+        let Some(victim) = victim.filter(|victim| victim.is_active() && !victim.is_drained())
+        else {
+            continue;
+        };
+        let Some(mark) = victim.do_not_disrupt else {
+            continue;
+        };
+
+        let is_released = plan.status_of(hold).phase.is_released();
+        let running_lease = victim.running_lease_end(input.now);
+        let awaits_eviction = if is_released {
+            running_lease.is_some()
+        } else {
+            // The webhook allows the eviction of a pod that is not ready, so Karpenter must request it again.
+            is_requested_by_karpenter(hold) && victim.ready_since.is_some()
+        };
+
+        let mut has_replacement = is_detached_after(plan, victim);
+        if awaits_eviction && !has_replacement && surplus > 0 {
+            surplus -= 1;
+            has_replacement = true;
+        }
+
+        // The webhook also holds a released pod that has taken a job. Keep renewing that pod's lease, because the pod
+        // would have no annotation between the end of the lease and the write of its busy hint.
+        let is_held = !is_released || victim.is_busy;
+        if can_mark && awaits_eviction && has_replacement && is_held {
+            renew(input, workload, hold, victim, mark, plan);
+        } else if is_released && let Some(end) = running_lease {
+            plan.wake(end);
+        } else if mark.lease_end().is_some() {
+            plan.add(vec![remove_lease(victim)]);
+        }
+    }
+}
+
+pub(super) fn remove_lease(pod: &PodView) -> Action {
+    Action::SetDoNotDisrupt {
+        pod: pod.object(),
+        seconds: None,
+    }
+}
+
+/// Returns whether the pod is detached once the plan has been executed.
+fn is_detached_after(plan: &Plan, victim: &PodView) -> bool {
+    let detaches = |action: &Action| match action {
+        Action::MarkPod { pod, detach } => detach.is_some() && *pod.uid == *victim.uid,
+        _ => false,
+    };
+    victim.is_detached() || plan.actions().any(detaches)
+}
+
+/// Returns how many pods a rollout or a surge adds to the workload, including those that this plan starts.
+fn surplus_pods(input: &Input<'_>, workload: &Workload<'_>, plan: &Plan) -> i32 {
+    if workload.deployment.strategy == Strategy::Recreate {
+        return 0;
+    }
+
+    let attached_pods = workload.active_pods().filter(|pod| !pod.is_detached());
+    let attached_count = i32::try_from(attached_pods.count()).unwrap_or(i32::MAX);
+    let existing = attached_count.saturating_sub(scale::replicas_without_surge(workload));
+
+    let mut surge = scale::surge_replicas(workload);
+    for action in plan.actions() {
+        if let Action::Surge { record, .. } = action {
+            surge = record.as_ref().map_or(0, |record| record.surge);
+        }
+    }
+
+    let is_restarting = input.open_holds().any(|hold| {
+        let status = plan.status_of(hold);
+        status.from_revision.is_some() && !status.is_blocked()
+    });
+
+    existing.max(surge).max(i32::from(is_restarting))
+}
+
+/// Writes the lease if it is missing or expires soon, and schedules the next renewal. The lease is extended or
+/// shortened to end at most [`EVICTION_SECONDS`] after the node's deadline, and is not renewed beyond that.
+fn renew(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+    mark: DoNotDisruptMark,
+    plan: &mut Plan,
+) {
+    // Belay replaces the value of a user or a busy rule only if Karpenter ignores it.
+    if let Some(end) = victim.active_other_end(input.now) {
+        plan.wake(end);
+        return;
+    }
+
+    let now = input.now.as_second();
+    let limit = workload
+        .final_deadline(&hold.spec)
+        .map_or(i64::MAX, |deadline| deadline.as_second() + EVICTION_SECONDS);
+    let needs_no_renewal = now + RENEW_SECONDS + 1..limit;
+    let kept_end = mark
+        .lease_end()
+        .map(Timestamp::as_second)
+        .filter(|end| *end == limit || needs_no_renewal.contains(end));
+    let end = kept_end.unwrap_or(limit.min(now + LEASE_SECONDS));
+    if end < limit {
+        plan.wake(Timestamp::from_second(end - RENEW_SECONDS).unwrap_or(Timestamp::MAX));
+    }
+
+    // Karpenter rejects a duration that is not positive, which a node's clock can cause.
+    let seconds = end - i64::from(mark.start_second);
+    if kept_end.is_none() && seconds > 0 {
+        let write = Action::SetDoNotDisrupt {
+            pod: victim.object(),
+            seconds: Some(saturating_seconds(seconds)),
+        };
+        // This must precede the write that creates the replacement, but its failure must not prevent that write.
+        plan.sequences.insert(0, vec![write]);
+    }
+}

@@ -1,0 +1,102 @@
+//! The fields of a pod in an admission request that decide how Belay changes it.
+
+use std::collections::BTreeMap;
+
+use belay_kube_rules::taints;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use crate::view::NodeView;
+
+/// A pod that is being created. The API server has applied its defaults.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct NewPod {
+    pub metadata: Metadata,
+    pub(crate) spec: Spec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Metadata {
+    pub labels: BTreeMap<String, String>,
+    pub(crate) annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Spec {
+    pub(crate) containers: Vec<Container>,
+    pub(crate) init_containers: Vec<Container>,
+    pub(crate) host_network: bool,
+    pub(crate) resource_claims: Vec<IgnoredAny>,
+    pub(crate) termination_grace_period_seconds: Option<i64>,
+    tolerations: Vec<Toleration>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Container {
+    pub(crate) lifecycle: Option<Lifecycle>,
+    pub(crate) ports: Vec<Port>,
+    pub(crate) readiness_probe: Option<IgnoredAny>,
+    pub(crate) resources: Resources,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Lifecycle {
+    pub(crate) pre_stop: Option<Hook>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Hook {
+    pub(crate) sleep: Option<Sleep>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Sleep {
+    pub(crate) seconds: i64,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Port {
+    pub(crate) host_port: i32,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Resources {
+    pub(crate) limits: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Toleration {
+    key: String,
+}
+
+impl NewPod {
+    /// Returns whether the node's cordon or one of its taints keeps the pod away. A toleration for the key, or for all
+    /// keys, is assumed to match.
+    pub fn is_excluded_from(&self, node: &NodeView) -> bool {
+        let tolerations = &self.spec.tolerations;
+        let may_tolerate = |key: &str| {
+            tolerations
+                .iter()
+                .any(|toleration| toleration.key.is_empty() || toleration.key == key)
+        };
+
+        let cordon = node.unschedulable.then_some(taints::UNSCHEDULABLE);
+        let mut keys = node
+            .excluding_taints
+            .iter()
+            .map(AsRef::as_ref)
+            .chain(cordon);
+        keys.any(|key| !may_tolerate(key))
+    }
+}

@@ -1,0 +1,429 @@
+//! Belay's admission handlers. They respond from the cache, read from the API server if the cache may be stale, and never
+//! write on the request path.
+//!
+//! Every review that can be parsed gets HTTP 200 with a valid response, even after an internal failure. On any other
+//! response the API server applies `failurePolicy`, and many eviction clients give up on the resulting error.
+
+pub mod bindings;
+pub mod busy;
+pub mod canary;
+pub mod eviction;
+pub mod leaf;
+pub mod memory;
+mod pinned;
+pub mod pods;
+pub mod recorder;
+pub mod review;
+mod stale_cache;
+pub mod steering;
+#[cfg(test)]
+mod tests;
+mod unseen_policy;
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, post};
+use belay_holds::lifecycle;
+pub use belay_holds::probe::{CANARY_PATH, EVICTION_PATH};
+use belay_holds::view::GroupKind;
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode, header};
+use prometheus_client::metrics::histogram::Histogram;
+use tokio::runtime::{Builder, Runtime};
+use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
+
+use belay_cache::cache::index::Index;
+use belay_cache::clock::Clock;
+use belay_cache::live::pods::LiveReader;
+use belay_cache::metrics::Metrics;
+use belay_cache::settings::Settings;
+use belay_cache::tasks::without_blocking;
+use belay_cache::watch::discovery::Resources;
+use belay_cache::watch::{Health, RuleHealth};
+use belay_resources::config::RuleSelector;
+use bindings::BindingState;
+use memory::PodMemory;
+use recorder::Recorder;
+use review::{AdmissionResponse, Request, Review};
+use steering::SteeringState;
+use strum::IntoEnumIterator as _;
+
+/// The path for creations of pods that busy rules select.
+pub const BUSY_PATH: &str = "/mutate/busy";
+/// The path for the standby entries, which hold an eviction if the replica behind the first entry has failed.
+pub const STANDBY_PATH: &str = "/validate/eviction/standby";
+/// The path for pod bindings.
+pub const BINDINGS_PATH: &str = "/mutate/bindings";
+/// The path for pod bindings while a consolidation command steers pods.
+pub const STEERING_PATH: &str = "/validate/steering";
+/// The path for creations of Deployment pods.
+pub const PODS_PATH: &str = "/mutate/pods";
+
+/// How long standby entries delay a denial. The API server returns the first denial that it receives (`k8s.io/apiserver`
+/// `pkg/admission/plugin/webhook/validating/dispatcher.go`). That should be the first entry's, whose name users know.
+const STANDBY_DELAY: Duration = Duration::from_millis(100);
+
+/// The largest body that can be fully parsed within a millisecond. Most pods are a quarter of this size.
+const LARGE_BODY: usize = 32 << 10;
+
+/// Maximum number of concurrent slow requests before other requests wait. Each thread has its own stack and heap.
+const MAX_BLOCKING_THREADS: usize = 16;
+
+/// The state shared by all endpoints.
+pub struct Handlers {
+    /// The cache of watched objects.
+    pub index: Index,
+    /// Health of the watches that populate `index`.
+    pub health: Vec<Health>,
+    /// Health of the watches that only busy rules need.
+    pub rule_health: RuleHealth,
+    /// The current configuration.
+    pub settings: Arc<ArcSwap<Settings>>,
+    /// In-memory state of pods held for a handover.
+    pub victims: PodMemory<belay_holds::drain::LocalHoldState>,
+    /// In-memory state of pods held by a busy rule.
+    pub busy_victims: PodMemory<belay_holds::busy::eviction::ReplicaMemory>,
+    /// In-memory state of pods held because the cache was stale.
+    pub stale_pods: PodMemory<memory::StaleSince>,
+    /// In-memory state of pods that were checked for being pinned to their node.
+    pub pinned_pods: PodMemory<memory::PinnedState>,
+    /// The retry rate of each eviction client for each held pod.
+    pub paces: PodMemory<belay_holds::evictors::pace::Pace>,
+    /// The selectors of each busy rule.
+    pub rule_selectors: Arc<Vec<RuleSelector>>,
+    /// State for setting deletion costs at bind time. `None` if deletion costs are disabled.
+    pub bindings: Option<BindingState>,
+    /// State for steering pods to their planned nodes. `None` if steering is disabled.
+    pub steering: Option<SteeringState>,
+    /// Reads objects directly from the API server. `None` if there is no API server.
+    pub live: Option<LiveReader>,
+    /// The kinds that the API server serves.
+    pub resources: Resources,
+    pub recorder: Recorder,
+    pub metrics: Arc<Metrics>,
+    pub clock: Clock,
+    /// This replica's pod name, which it reports to the self-probe.
+    pub replica: String,
+}
+
+impl Handlers {
+    /// Creates handlers that use only `index`. They have empty in-memory state, no watches to wait for and no API
+    /// server, and deletion costs and steering are disabled.
+    pub fn new(
+        index: Index,
+        settings: Arc<ArcSwap<Settings>>,
+        recorder: Recorder,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self {
+            index,
+            health: Vec::new(),
+            rule_health: RuleHealth::default(),
+            settings,
+            victims: PodMemory::default(),
+            busy_victims: PodMemory::default(),
+            stale_pods: PodMemory::default(),
+            pinned_pods: PodMemory::default(),
+            paces: PodMemory::default(),
+            rule_selectors: Arc::default(),
+            bindings: None,
+            steering: None,
+            live: None,
+            resources: Resources::default(),
+            recorder,
+            metrics,
+            clock: Clock::start(),
+            replica: String::new(),
+        }
+    }
+
+    /// Returns whether the caches that handover decisions need have synced.
+    pub fn is_synced(&self) -> bool {
+        self.health.iter().all(Health::is_synced)
+    }
+
+    /// Returns a one-line error if a watch has failed since it synced, so that the cache may be out of date.
+    pub fn stale_error(&self) -> Option<String> {
+        self.health
+            .iter()
+            .chain(&self.rule_health.pods)
+            .find_map(Health::stale_error)
+    }
+
+    /// Returns whether the API server serves the lifecycle API, so that a new pod can list eviction responders.
+    pub fn supports_responders(&self) -> bool {
+        static EVICTION: LazyLock<GroupKind> = LazyLock::new(lifecycle::eviction);
+        self.resources.has(&EVICTION)
+    }
+
+    /// Returns whether the caches of the pods that busy rules select have synced.
+    pub fn are_governed_pods_synced(&self) -> bool {
+        self.is_synced() && self.rule_health.are_governed_pods_synced()
+    }
+}
+
+#[derive(Clone, Copy, strum::EnumIter)]
+enum Endpoint {
+    Eviction,
+    Standby,
+    Canary,
+    Pods,
+    Busy,
+    Bindings,
+    Steering,
+}
+
+impl Endpoint {
+    fn path(self) -> &'static str {
+        match self {
+            Self::Eviction => EVICTION_PATH,
+            Self::Standby => STANDBY_PATH,
+            Self::Canary => CANARY_PATH,
+            Self::Pods => PODS_PATH,
+            Self::Busy => BUSY_PATH,
+            Self::Bindings => BINDINGS_PATH,
+            Self::Steering => STEERING_PATH,
+        }
+    }
+
+    async fn answer(self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+        match self {
+            Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
+            Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
+            Self::Canary => canary::answer(handlers, request),
+            // `respond` handles every pod that it can parse with the review. Any other object is allowed unchanged.
+            Self::Pods => AdmissionResponse::default(),
+            Self::Busy => busy::answer(handlers, request),
+            Self::Bindings => bindings::answer(handlers, request).await,
+            Self::Steering => steering::answer(handlers, request).await,
+        }
+    }
+}
+
+/// Builds the router for all endpoints.
+pub fn router(handlers: Arc<Handlers>) -> Router {
+    Endpoint::iter().fold(Router::new(), move |router, endpoint| {
+        router.route(endpoint.path(), post_handler(&handlers, endpoint))
+    })
+}
+
+fn post_handler(handlers: &Arc<Handlers>, endpoint: Endpoint) -> MethodRouter {
+    let route = Arc::new(Route {
+        handlers: Arc::clone(handlers),
+        endpoint,
+        latency: handlers.metrics.review_seconds(endpoint.path()),
+    });
+    post(async move |IsJson(is_json): IsJson, body: Bytes| route.handle(is_json, &body).await)
+}
+
+/// An endpoint and its state.
+struct Route {
+    handlers: Arc<Handlers>,
+    endpoint: Endpoint,
+    /// The latency of its responses, in seconds.
+    latency: Histogram,
+}
+
+impl Route {
+    /// Responds to a request. While a slow request occupies its thread, another thread serves the other requests.
+    async fn handle(&self, is_json: bool, body: &[u8]) -> Response {
+        let may_take_long = self.may_take_long(body);
+        let mut response = pin!(self.respond(is_json, body));
+        poll_fn(|cx| {
+            if may_take_long {
+                without_blocking(|| response.as_mut().poll(cx))
+            } else {
+                response.as_mut().poll(cx)
+            }
+        })
+        .await
+    }
+
+    /// Returns whether the request may occupy a thread for milliseconds, because its body is large or busy rule expressions
+    /// must be evaluated. The bindings handler covers its own slow steps, because it mostly waits for the API server.
+    fn may_take_long(&self, body: &[u8]) -> bool {
+        let evaluates_rules = matches!(
+            self.endpoint,
+            Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy
+        );
+        body.len() > LARGE_BODY || (evaluates_rules && !self.handlers.index.rules().is_empty())
+    }
+
+    /// Parses a review, calls the endpoint's handler and encodes its response.
+    async fn respond(&self, is_json: bool, body: &[u8]) -> Response {
+        let started = Instant::now();
+        let record_latency = || self.latency.observe(started.elapsed().as_secs_f64());
+        if !is_json {
+            return bad_request("the content type must be application/json");
+        }
+
+        // The object of the pods endpoint is parsed in the same pass as its review. Other handlers parse their own.
+        if matches!(self.endpoint, Endpoint::Pods)
+            && let Some(review) = Review::parse_with_object(body)
+            && let Some(request) = &review.request
+        {
+            let answer = pods::answer(&self.handlers, request, body);
+            record_latency();
+            return reply(&answer, review.api_version.as_deref(), &request.uid);
+        }
+
+        let review = match Review::parse(body) {
+            Ok(review) => review,
+            Err(error) => {
+                return bad_request(&format!("the body is not an AdmissionReview: {error}"));
+            }
+        };
+        let Some(request) = &review.request else {
+            return bad_request("the AdmissionReview has no request");
+        };
+
+        // This future is as large as the largest of any endpoint. Without the box, the requests that return above would
+        // also allocate and copy it.
+        let answer = Box::pin(self.endpoint.answer(&self.handlers, request)).await;
+        record_latency();
+        if matches!(self.endpoint, Endpoint::Standby) && answer.denial.is_some() {
+            tokio::time::sleep(STANDBY_DELAY).await;
+        }
+
+        let mut response = reply(&answer, review.api_version.as_deref(), &request.uid);
+        if matches!(self.endpoint, Endpoint::Canary) {
+            // The Service selects a replica per connection. If the API server kept this connection open, every probe
+            // would reach this replica.
+            response
+                .headers_mut()
+                .insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+}
+
+/// An extractor for whether the content type is JSON. It avoids copying all headers to read one.
+struct IsJson(bool);
+
+impl<S: Sync> FromRequestParts<S> for IsJson {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self(is_json(parts.headers.get(header::CONTENT_TYPE))))
+    }
+}
+
+/// Returns the handler for reviews to which the router did not respond. It decides an eviction from the cache, unless
+/// the eviction handler panicked or the cache has not synced. Any other review [fails open](fail_open).
+pub fn fallback(handlers: Arc<Handlers>) -> impl Fn(Unserved<'_>) -> Response + Send + Sync {
+    move |unserved| evict_from_cache(&handlers, unserved).unwrap_or_else(|| fail_open(unserved))
+}
+
+/// Decides an unserved eviction from the cache. Returns `None` for any other request, after a panic, or if the cache
+/// has not synced.
+fn evict_from_cache(handlers: &Handlers, unserved: Unserved<'_>) -> Option<Response> {
+    if unserved.reason == UnservedReason::Panicked || !is_json(unserved.content_type) {
+        return None;
+    }
+    let entry = match unserved.uri.path() {
+        EVICTION_PATH => eviction::Entry::First,
+        STANDBY_PATH => eviction::Entry::Standby,
+        _ => return None,
+    };
+
+    let review = Review::parse(unserved.body).ok()?;
+    let request = review.request.as_ref()?;
+    let answer = eviction::answer_from_cache(handlers, request, entry)?;
+    Some(reply(&answer, review.api_version.as_deref(), &request.uid))
+}
+
+/// Allows a review with a warning if its handler did not finish, because of overload, a timeout or a panic. An error
+/// response would abort most drains and block pod creation.
+pub fn fail_open(unserved: Unserved<'_>) -> Response {
+    if !is_json(unserved.content_type) {
+        return bad_request("the content type must be application/json");
+    }
+    let review = match Review::parse(unserved.body) {
+        Ok(review) => review,
+        Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
+    };
+    let Some(request) = &review.request else {
+        return bad_request("the AdmissionReview has no request");
+    };
+
+    let reason = match unserved.reason {
+        UnservedReason::Overloaded => "the webhook is overloaded",
+        UnservedReason::Panicked => "internal error (see the webhook's logs)",
+        UnservedReason::TimedOut => "the webhook timed out",
+    };
+    let warning = format!("belay: {reason}; request allowed without checks");
+    let answer = AdmissionResponse::allow_with_warning(warning);
+    reply(&answer, review.api_version.as_deref(), &request.uid)
+}
+
+fn reply(answer: &AdmissionResponse, api_version: Option<&str>, uid: &str) -> Response {
+    let bytes = answer.encode(api_version, uid);
+    let mut response = Response::new(bytes.into());
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/json"),
+    );
+    response
+}
+
+fn is_json(content_type: Option<&HeaderValue>) -> bool {
+    let media_type =
+        content_type.and_then(|value| value.as_bytes().split(|byte| *byte == b';').next());
+    media_type.is_some_and(|media_type| {
+        media_type
+            .trim_ascii()
+            .eq_ignore_ascii_case(b"application/json")
+    })
+}
+
+/// Maximum length of an error in responses and logs, in characters. The error may quote the request.
+const MAX_ERROR_CHARS: usize = 200;
+
+/// Throttles the log of rejected requests across all clients and endpoints.
+static BAD_REQUEST_LOG: LogThrottle = LogThrottle::new();
+
+fn bad_request(problem: &str) -> Response {
+    let problem: String = problem.chars().take(MAX_ERROR_CHARS).collect();
+    if BAD_REQUEST_LOG.is_due() {
+        tracing::warn!(
+            %problem,
+            "rejected a request that is not a valid AdmissionReview; to block clients other than the API server, set \
+             networkPolicy.webhookFrom"
+        );
+    }
+    (StatusCode::BAD_REQUEST, format!("belay: {problem}\n")).into_response()
+}
+
+/// Returns the limits of the webhook's server.
+pub fn server_options() -> Options {
+    // By default, the API server waits 3 seconds for an eviction's review. On a starved node, the body can take over a
+    // second.
+    Options {
+        name: "belay",
+        late_body_grace: Duration::from_secs(2),
+        ..Options::default()
+    }
+}
+
+/// Builds the runtime that serves requests.
+///
+/// One worker thread handles tens of times the load of the largest clusters. With more workers, each request takes 50%
+/// longer, because threads wake each other and free each other's memory. A slow request keeps its thread, and another
+/// thread takes over the remaining requests ([`without_blocking`]).
+pub fn runtime() -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
+        .thread_name("requests")
+        .enable_all()
+        .build()
+}

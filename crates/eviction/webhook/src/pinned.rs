@@ -1,0 +1,392 @@
+//! Holds a pod that leaves its node last, if the node has other holds ([`belay_holds::pinned`]).
+//!
+//! The checks run from cheapest to most expensive. The API server is called only if the pod has a neighbor to wait for.
+
+use belay_cache::cache::index::{LeavingPod, PodKey};
+use belay_cache::live::busy_rule::BusyRuleCheck;
+use belay_cache::live::pinned::{Placement, ReadError};
+use belay_cache::live::pods::LiveReader;
+use belay_cache::settings::Settings;
+use belay_holds::answer::Held;
+use belay_holds::busy::eviction::{self as busy_eviction, ReadSource};
+use belay_holds::drain::Moment;
+use belay_holds::eviction::{self, BusyRuleResult};
+use belay_holds::hold;
+use belay_holds::node_removal::NodeRemoval;
+use belay_holds::order::{ClientOrder, LastPod, Neighbor};
+use belay_holds::pinned::{self, AwaitedNeighbor, PinnedPod};
+use belay_holds::view::PodView;
+use tokio::time::Instant;
+
+use super::Handlers;
+use super::memory::PinnedState;
+
+/// Returns a hold if the pod has a neighbor to wait for, and is pinned or its placement is temporarily unreadable.
+///
+/// If Belay cannot read the pod's node, or lacks a permission to read a placement that it does not know yet, the pod is
+/// not held, and the error is a warning for the eviction client.
+pub(super) async fn hold_if_pinned(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+    by_rule: &BusyRuleResult,
+    live: Option<&LiveReader>,
+) -> Result<Option<Held>, String> {
+    if !settings.pinned_pods_last {
+        return Ok(None);
+    }
+    let Some(reader) = live else {
+        return Ok(None);
+    };
+
+    let check = PinnedCheck {
+        handlers,
+        settings,
+        request,
+        reader,
+        started: Instant::now(),
+    };
+    check.run(by_rule).await
+}
+
+/// A pod that leaves its node last if it is pinned.
+#[derive(Clone, Copy)]
+struct Candidate {
+    last_pod: LastPod,
+    client_order: ClientOrder,
+    /// The placement, if it is known without a read.
+    known_placement: Option<Placement>,
+}
+
+impl Candidate {
+    fn waits_for(self, other: &AwaitedNeighbor, is_other_pinned: bool) -> bool {
+        let neighbor = Neighbor {
+            activity: other.activity,
+            group: other.pod.shutdown.group,
+            is_pinned: is_other_pinned,
+        };
+        self.last_pod.waits_for(neighbor, self.client_order)
+    }
+}
+
+/// The check of one eviction request.
+struct PinnedCheck<'a> {
+    handlers: &'a Handlers,
+    settings: &'a Settings,
+    request: &'a hold::Request<'a>,
+    reader: &'a LiveReader,
+    started: Instant,
+}
+
+impl PinnedCheck<'_> {
+    async fn run(&self, by_rule: &BusyRuleResult) -> Result<Option<Held>, String> {
+        let namespace = self.request.namespace;
+        let name = self.request.name;
+        let Some(LeavingPod { pod, removal }) =
+            self.handlers.index.possibly_pinned_pod(namespace, name)
+        else {
+            return Ok(None);
+        };
+        let Some(candidate) = self.candidate(by_rule, &pod, removal.as_ref()) else {
+            return Ok(None);
+        };
+
+        // Assume for now that no neighbor is pinned. The pod waits for a pinned neighbor in fewer cases.
+        let mut neighbors = self.neighbors(&pod, removal.is_some()).await;
+        neighbors.retain(|other| candidate.waits_for(other, false));
+        if neighbors.is_empty() {
+            return Ok(None);
+        }
+
+        // kubectl evicts right after it cordons, so the cache may not show the node's removal yet.
+        let removal = match removal {
+            Some(cached) => cached,
+            None => match self.live().read_removal(&pod, &self.settings.signals).await {
+                Ok(Some(removal)) => removal,
+                Ok(None) => return Ok(None),
+                Err(problem) => return Err(report_failure(&pod, &problem)),
+            },
+        };
+
+        // Read even a pod that is known to be pinned, because a user can opt it out. A failure must not end its hold.
+        let known = candidate.known_placement;
+        let placement = match self.live().read_placement(&pod, known).await {
+            Ok(None) => return Ok(None),
+            Ok(read) => read,
+            Err(ReadError::Denied(problem)) if known.is_none() => {
+                return Err(report_failure(&pod, &problem));
+            }
+            Err(ReadError::Denied(problem) | ReadError::Unavailable(problem)) => {
+                tracing::debug!(
+                    %namespace,
+                    pod = %name,
+                    %problem,
+                    "failed to read the placement of a pod; holding the pod"
+                );
+                known
+            }
+        };
+
+        // A pod whose placement is unknown waits too. An eviction cannot be undone, and the drain is waiting anyway.
+        let awaited = match placement {
+            Some(Placement::Free) => Vec::new(),
+            Some(Placement::Pinned) | None => self.awaited_neighbors(candidate, neighbors).await,
+        };
+
+        let pinned_pod = PinnedPod {
+            pod: &pod,
+            removal: &removal,
+        };
+        Ok(self.decide(&pinned_pod, &awaited, placement))
+    }
+
+    /// Returns a reader with the time that remains for this request's reads.
+    fn live(&self) -> LiveReader {
+        self.reader.with_elapsed(self.started.elapsed())
+    }
+
+    /// Returns `None` if the cache or this replica's memory shows that the pod does not leave last.
+    fn candidate(
+        &self,
+        by_rule: &BusyRuleResult,
+        pod: &PodView,
+        removal: Option<&NodeRemoval>,
+    ) -> Option<Candidate> {
+        let Self {
+            handlers,
+            settings,
+            request,
+            ..
+        } = *self;
+
+        let client_order = pinned::client_order(request, removal);
+        let known_placement = if pod.shutdown.group.is_daemon() {
+            match client_order {
+                ClientOrder::WithDaemons => Some(Placement::Pinned),
+                ClientOrder::WithoutDaemons | ClientOrder::ByGroup => return None,
+            }
+        } else {
+            self.remembered_placement(pod)
+        };
+
+        let last_pod = handlers.index.with_eviction_facts(
+            request.namespace,
+            request.name,
+            &settings.default_policy,
+            handlers.is_synced(),
+            |facts| {
+                let now = handlers.clock.now();
+                pinned::candidate(request, &settings.rules, by_rule, facts, now)
+            },
+        )?;
+        if known_placement == Some(Placement::Free) {
+            return None;
+        }
+
+        Some(Candidate {
+            last_pod,
+            client_order,
+            known_placement,
+        })
+    }
+
+    /// Returns the placement that was read during this drain. Nodes can have been added or removed since an earlier
+    /// one.
+    fn remembered_placement(&self, pod: &PodView) -> Option<Placement> {
+        let state = self.handlers.pinned_pods.lock().get(&pod.uid)?;
+        let age = self.handlers.clock.now().uptime.saturating_sub(state.last);
+        if age >= self.settings.rules.abandon_after.unsigned_abs() {
+            return None;
+        }
+        state.placement
+    }
+
+    /// Returns the node's other pods that a policy or a busy rule holds or would hold. If `is_node_removed` and Belay
+    /// held a pod there in this drain, appends the terminating and released pods that still have time to leave.
+    async fn neighbors(&self, pod: &PodView, is_node_removed: bool) -> Vec<AwaitedNeighbor> {
+        let Self {
+            handlers, settings, ..
+        } = *self;
+        let node = pod.node.as_deref().unwrap_or_default();
+        let mut protected = handlers
+            .index
+            .protected_pods_on(node, &settings.default_policy);
+        protected.remove(&PodKey::new(&pod.namespace, &pod.name));
+
+        let mut neighbors: Vec<AwaitedNeighbor> = Vec::new();
+        for PodKey { namespace, name } in &protected {
+            let request = hold::Request {
+                namespace,
+                name,
+                uid: None,
+                dry_run: false,
+                ..*self.request
+            };
+            neighbors.extend(predict_hold(handlers, settings, &request).await);
+        }
+
+        if is_node_removed {
+            let now = handlers.clock.now().wall;
+            let is_listed = |other: &AwaitedNeighbor| {
+                neighbors.iter().any(|held| held.pod.uid == other.pod.uid)
+            };
+            let mut leaving = handlers.index.leaving_pods_on(node, now);
+            leaving.retain(|other| other.pod.uid != pod.uid && !is_listed(other));
+            neighbors.append(&mut leaving);
+        }
+        neighbors
+    }
+
+    /// Selects the neighbors to wait for. Once an awaited pod's hold or termination has started, the neighbors whose
+    /// placement would have to be checked are skipped.
+    async fn awaited_neighbors(
+        &self,
+        candidate: Candidate,
+        neighbors: Vec<AwaitedNeighbor>,
+    ) -> Vec<AwaitedNeighbor> {
+        let mut awaited: Vec<AwaitedNeighbor> = Vec::new();
+        for other in neighbors {
+            let waits_even_if_pinned = candidate.waits_for(&other, true);
+            let has_reason_to_wait = awaited.iter().any(AwaitedNeighbor::has_started);
+            if waits_even_if_pinned || (!has_reason_to_wait && !self.is_pinned(&other.pod).await) {
+                awaited.push(other);
+            }
+        }
+        awaited
+    }
+
+    /// Returns whether a neighbor is known to be pinned, and remembers a placement that it reads, except in a dry run.
+    /// A failed read returns `false`. Waiting for that neighbor is safe, because the wait has a deadline.
+    async fn is_pinned(&self, pod: &PodView) -> bool {
+        let handlers = self.handlers;
+        let cached = handlers
+            .index
+            .possibly_pinned_pod(&pod.namespace, &pod.name);
+        if cached.is_none() {
+            return false;
+        }
+        if let Some(remembered) = self.remembered_placement(pod) {
+            return remembered == Placement::Pinned;
+        }
+
+        let placement = match self.live().read_placement(pod, None).await {
+            Ok(placement) => placement,
+            Err(error) => {
+                tracing::debug!(
+                    namespace = %pod.namespace,
+                    pod = %pod.name,
+                    ?error,
+                    "failed to read the placement of a neighbor"
+                );
+                None
+            }
+        };
+
+        if !self.request.dry_run {
+            let mut states = handlers.pinned_pods.lock();
+            let state = PinnedState {
+                placement,
+                memory: states.get(&pod.uid).and_then(|state| state.memory),
+                last: handlers.clock.now().uptime,
+            };
+            states.put(&pod.uid, state);
+        }
+        placement == Some(Placement::Pinned)
+    }
+
+    /// Decides the hold, and stores the resulting state unless the request is a dry run.
+    fn decide(
+        &self,
+        pinned_pod: &PinnedPod<'_>,
+        awaited: &[AwaitedNeighbor],
+        placement: Option<Placement>,
+    ) -> Option<Held> {
+        let uid = &pinned_pod.pod.uid;
+        let rules = &self.settings.rules;
+        let now = self.handlers.clock.now();
+        let mut states = self.handlers.pinned_pods.lock();
+        let memory = states.get(uid).and_then(|state| state.memory);
+        let decision = pinned::decide(self.request, rules, pinned_pod, awaited, memory, now);
+
+        if !self.request.dry_run {
+            let state = PinnedState {
+                placement,
+                memory: Some(decision.memory),
+                last: now.uptime,
+            };
+            states.put(uid, state);
+        }
+        decision.held
+    }
+}
+
+/// Evaluates an eviction from the cache and this replica's memory, and changes neither.
+async fn predict_hold(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+) -> Option<AwaitedNeighbor> {
+    let rules = &settings.rules;
+    let now = handlers.clock.now();
+
+    let check = BusyRuleCheck {
+        index: &handlers.index,
+        health: &handlers.rule_health,
+        live: None,
+        rules,
+        now: now.wall,
+    };
+    let by_rule = check
+        .evaluate(request, |facts| {
+            predict_by_rule(handlers, settings, request, facts, now)
+        })
+        .await;
+
+    handlers.index.with_eviction_facts(
+        request.namespace,
+        request.name,
+        &settings.default_policy,
+        true,
+        |facts| {
+            let memory = facts
+                .victim
+                .and_then(|victim| handlers.victims.lock().get(&victim.uid));
+            let outcome = eviction::decide(by_rule, || {
+                Some(hold::decide(request, rules, facts, memory.as_ref(), now))
+            });
+            AwaitedNeighbor::held(&outcome, facts)
+        },
+    )
+}
+
+/// Decides by the pod's busy rule, and stores nothing.
+fn predict_by_rule(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+    facts: &busy_eviction::Facts<'_>,
+    now: Moment,
+) -> busy_eviction::Step {
+    let uid = &facts.state_inputs.pod.uid;
+    let memory = handlers.busy_victims.lock().get(uid);
+
+    let mut facts = facts.clone();
+    if facts.source == ReadSource::Cached {
+        facts.source = ReadSource::Predicted;
+    }
+    busy_eviction::decide(request, &settings.rules, &facts, memory.as_ref(), now)
+}
+
+/// Logs a failed read, and returns the warning for the eviction client.
+fn report_failure(pod: &PodView, problem: &str) -> String {
+    tracing::warn!(
+        namespace = %pod.namespace,
+        pod = %pod.name,
+        %problem,
+        "failed to check whether a pod can run only on its node; not holding it for the node's other pods (check the \
+         API server's latency, and that the webhook can get nodes, pods, persistentvolumeclaims and persistentvolumes)"
+    );
+    format!(
+        "belay: failed to check whether the pod can run only on its node, so it is not evicted last: {problem}"
+    )
+}

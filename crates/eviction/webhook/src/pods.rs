@@ -1,0 +1,269 @@
+//! `POST /mutate/pods`: adds a `preStop` sleep to the pods of protected workloads. During a handover, it also keeps a
+//! replacement pod off the held pod's node, and makes its topology spread ignore the held pod. It registers Belay as an
+//! eviction responder of protected pods, if the API server supports responders.
+//!
+//! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
+//! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
+//! allowed unchanged.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use belay_holds::new_pod::NewPod;
+use belay_holds::node_affinity::{self, AffinityPatch};
+use belay_holds::{lifecycle, pre_stop, topology_spread};
+use json_patch::jsonptr::PointerBuf;
+use json_patch::{AddOperation, PatchOperation};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::Handlers;
+use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
+use belay_cache::cache::index::derive_workload_name;
+use belay_cache::populate::REPLICA_SETS_WATCH;
+use belay_cache::project::busy::MIRROR_ANNOTATION;
+use belay_cache::settings::Settings;
+
+/// The fields of a new pod that the handler reads.
+#[derive(Debug, Deserialize)]
+pub struct Pod<'a> {
+    #[serde(borrow, default)]
+    metadata: Meta<'a>,
+    /// A pod without a spec is not patched.
+    #[serde(borrow)]
+    spec: Option<Spec<'a>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Meta<'a> {
+    labels: Option<BTreeMap<String, String>>,
+    #[serde(borrow)]
+    annotations: Option<BTreeMap<String, &'a RawValue>>,
+    owner_references: Option<Vec<Owner>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Owner {
+    kind: String,
+    name: String,
+    controller: Option<bool>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec<'a> {
+    #[serde(borrow)]
+    affinity: Option<&'a RawValue>,
+    #[serde(borrow, rename = "topologySpreadConstraints")]
+    topology_spread: Option<&'a RawValue>,
+    node_name: Option<String>,
+    #[serde(borrow)]
+    eviction_responders: Option<&'a RawValue>,
+    #[serde(borrow)]
+    scheduling_group: Option<&'a RawValue>,
+}
+
+/// Handles the review of a pod creation. `body` is the complete review.
+pub fn answer(
+    handlers: &Handlers,
+    request: &Request<'_, Pod<'_>>,
+    body: &[u8],
+) -> AdmissionResponse {
+    let settings = handlers.settings.load();
+    if !settings.hold_enabled || !handlers.is_synced() {
+        return AdmissionResponse::default();
+    }
+
+    let patch = request.object.as_ref().and_then(|pod| {
+        let workload = pod.workload()?;
+        let creation = Creation {
+            handlers,
+            settings: &settings,
+            namespace: request.namespace.as_deref()?,
+            workload: &workload,
+            pod,
+            spec: pod.spec.as_ref()?,
+            is_dry_run: request.is_dry_run(),
+        };
+        creation.patch(body)
+    });
+    AdmissionResponse {
+        patch,
+        ..AdmissionResponse::default()
+    }
+}
+
+impl Pod<'_> {
+    fn is_mirror(&self) -> bool {
+        self.metadata
+            .annotations
+            .as_ref()
+            .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION))
+    }
+
+    /// Returns the qualified name of the pod's workload.
+    fn workload(&self) -> Option<Cow<'_, str>> {
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        let replica_set =
+            owners.find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
+        let label = |key: &str| self.metadata.labels.as_ref()?.get(key).map(String::as_str);
+        derive_workload_name(&replica_set.name, label)
+    }
+}
+
+/// The creation of a pod of a Deployment or a Rollout.
+struct Creation<'a> {
+    handlers: &'a Handlers,
+    settings: &'a Settings,
+    namespace: &'a str,
+    /// The qualified name of the workload.
+    workload: &'a str,
+    pod: &'a Pod<'a>,
+    spec: &'a Spec<'a>,
+    is_dry_run: bool,
+}
+
+impl Creation<'_> {
+    /// Returns the JSON Patch, or `None` if the pod remains unchanged.
+    fn patch(&self, body: &[u8]) -> Option<Vec<u8>> {
+        let Self {
+            handlers,
+            settings,
+            namespace,
+            workload,
+            ..
+        } = *self;
+        let index = &handlers.index;
+
+        let is_protected = !settings.rules.excludes(namespace)
+            && index.protects_new_pod(namespace, workload, &settings.default_policy);
+        // A pod with a node name bypasses the scheduler.
+        let is_replacement =
+            self.spec.node_name.is_none() && index.is_in_handover(namespace, workload);
+        if !(is_protected || is_replacement) || self.pod.is_mirror() || self.may_be_rejected() {
+            return None;
+        }
+
+        // Few pods get this far, so only they are parsed a second time.
+        let review: Review<'_, NewPod> = serde_json::from_slice(body).ok()?;
+        let new_pod = review.request?.object?;
+
+        let mut additions = Vec::new();
+        let mut nodes = Vec::new();
+        if is_replacement {
+            nodes = index.nodes_to_avoid(namespace, workload, &new_pod);
+            additions.extend(self.spread_without_held_pods().unwrap_or_default());
+        }
+        if is_protected {
+            additions.extend(self.responder());
+            additions.extend(self.sleep(&new_pod));
+        }
+
+        let own_affinity = parse_optional(self.spec.affinity).ok()?.unwrap_or_default();
+        let affinity = node_affinity::patch(&nodes, &own_affinity);
+        if affinity.is_some() {
+            handlers.metrics.affinity_added();
+        } else if additions.is_empty() {
+            return None;
+        }
+        Some(encode_with_affinity(affinity, additions))
+    }
+
+    /// Returns whether a change could prevent the pod's creation. Without a working watch, Belay would not notice that.
+    fn may_be_rejected(&self) -> bool {
+        let handlers = self.handlers;
+        let is_watch_failing = handlers
+            .health
+            .iter()
+            .any(|health| &*health.what == REPLICA_SETS_WATCH && health.stale_error().is_some());
+        let now = handlers.clock.now().wall;
+        is_watch_failing
+            || handlers
+                .index
+                .has_rejected_pods(self.namespace, self.workload, now)
+    }
+
+    /// Returns the operations that exclude held pods from the pod's topology spread, or `None` if Belay cannot label
+    /// held pods, or the constraints are unset or cannot be parsed.
+    fn spread_without_held_pods(&self) -> Option<Vec<AddOperation>> {
+        if !self.settings.default_policy.settings.can_mark_pods() {
+            return None;
+        }
+        let constraints: Vec<Value> =
+            serde_json::from_str(self.spec.topology_spread?.get()).ok()?;
+        Some(topology_spread::ignore_held_pods(&constraints))
+    }
+
+    /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
+    fn responder(&self) -> Option<AddOperation> {
+        if !self.handlers.supports_responders() {
+            return None;
+        }
+
+        let responders = parse_optional(self.spec.eviction_responders).ok()?;
+        let group = parse_optional(self.spec.scheduling_group).ok()?;
+        let operation = lifecycle::entry(responders.as_ref(), group.as_ref())?;
+        if !self.is_dry_run {
+            self.handlers.metrics.responder_added();
+        }
+        Some(operation)
+    }
+
+    /// Returns the operations that add the `preStop` sleep.
+    fn sleep(&self, pod: &NewPod) -> Vec<AddOperation> {
+        let index = &self.handlers.index;
+        if !index.has_service(self.namespace, &pod.metadata.labels) {
+            return Vec::new();
+        }
+
+        let default = &self.settings.default_policy;
+        let now = self.handlers.clock.now().wall;
+        match index.pre_stop_seconds(self.namespace, self.workload, default, now) {
+            Some(seconds) => pre_stop::patch(pod, seconds),
+            None => Vec::new(),
+        }
+    }
+}
+
+fn parse_optional(raw: Option<&RawValue>) -> serde_json::Result<Option<Value>> {
+    raw.map(|raw| serde_json::from_str(raw.get())).transpose()
+}
+
+/// Serializes a JSON Patch that has the affinity's operations, followed by `additions`.
+fn encode_with_affinity(
+    affinity: Option<AffinityPatch<'_>>,
+    additions: Vec<AddOperation>,
+) -> Vec<u8> {
+    let mut json = Vec::with_capacity(INITIAL_CAPACITY);
+    json.push(b'[');
+    if let Some(affinity) = affinity {
+        affinity.write(&mut json);
+    }
+    for addition in additions {
+        let is_first = json == b"[";
+        let separator = if is_first { "" } else { "," };
+        append(&mut json, separator, &PatchOperation::Add(addition));
+    }
+    json.push(b']');
+    json
+}
+
+/// Serializes the operations as a JSON Patch.
+pub(super) fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
+    let operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
+    serde_json::to_vec(&operations).ok()
+}
+
+/// Returns an operation that adds `value` at the path `keys` under `metadata`.
+pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
+    AddOperation {
+        path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()),
+        value,
+    }
+}
+
+#[cfg(test)]
+mod tests;

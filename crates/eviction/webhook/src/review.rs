@@ -1,0 +1,300 @@
+//! Parses AdmissionReview requests and encodes responses.
+//!
+//! Only the fields that decisions need are parsed. A typed round trip costs five times as
+//! much and drops fields that are newer than the types. Parsing is lenient where servers and clients differ: policy/v1
+//! and v1beta1 bodies, a missing `metadata.namespace`, and a missing `userInfo`.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::Simd;
+use base64::engine::general_purpose::PAD;
+use belay_holds::busy::eviction::ORIGINAL_POD_GONE;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// An incoming AdmissionReview. Its object stays unparsed, unless `O` is a type to parse it into in the same pass.
+#[derive(Debug, Deserialize)]
+#[serde(bound(deserialize = "O: Deserialize<'de>"))]
+pub struct Review<'a, O = &'a RawValue> {
+    /// Normally `admission.k8s.io/v1`. Echoed in the response.
+    #[serde(borrow, default, rename = "apiVersion")]
+    pub api_version: Option<Cow<'a, str>>,
+    pub request: Option<Request<'a, O>>,
+}
+
+/// The `request` of an AdmissionReview.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", bound(deserialize = "O: Deserialize<'de>"))]
+pub struct Request<'a, O = &'a RawValue> {
+    /// Echoed in the response. The API server discards a response without it.
+    #[serde(borrow)]
+    pub uid: Cow<'a, str>,
+    /// Name of the object. `None` if the API server will generate it.
+    #[serde(borrow, default)]
+    pub name: Option<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    pub namespace: Option<Cow<'a, str>>,
+    /// Whether the request URL specifies a dry run.
+    #[serde(default)]
+    pub dry_run: Option<bool>,
+    #[serde(borrow, default)]
+    pub user_info: Option<UserInfo<'a>>,
+    #[serde(default = "Option::default")]
+    pub object: Option<O>,
+}
+
+/// The user who made the request.
+#[derive(Debug, Default, Deserialize)]
+pub struct UserInfo<'a> {
+    #[serde(borrow, default)]
+    pub username: Option<Cow<'a, str>>,
+}
+
+/// An Eviction, of policy/v1 or v1beta1.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Eviction<'a> {
+    /// The pod's name, and optionally its namespace.
+    #[serde(borrow, default)]
+    pub metadata: Option<EvictionMeta<'a>>,
+    #[serde(borrow, default)]
+    pub delete_options: Option<DeleteOptions<'a>>,
+}
+
+/// `metadata` of an Eviction.
+#[derive(Debug, Default, Deserialize)]
+pub struct EvictionMeta<'a> {
+    /// Name of the pod.
+    #[serde(borrow, default)]
+    pub name: Option<Cow<'a, str>>,
+    /// Namespace of the pod.
+    #[serde(borrow, default)]
+    pub namespace: Option<Cow<'a, str>>,
+}
+
+/// `deleteOptions` of an Eviction.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DeleteOptions<'a> {
+    /// Non-empty for a dry run. `kubectl drain --dry-run=server` sets only this field.
+    #[serde(borrow, default)]
+    pub dry_run: Option<Vec<Cow<'a, str>>>,
+    #[serde(borrow, default)]
+    pub preconditions: Option<UidPrecondition<'a>>,
+    #[serde(default)]
+    pub grace_period_seconds: Option<i64>,
+}
+
+/// `preconditions` of a deletion.
+#[derive(Debug, Default, Deserialize)]
+pub struct UidPrecondition<'a> {
+    /// UID of the pod to evict.
+    #[serde(borrow, default)]
+    pub uid: Option<Cow<'a, str>>,
+}
+
+impl<'a> Review<'a> {
+    /// Parses a request body.
+    pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(body)
+    }
+}
+
+impl<'a, O: Deserialize<'a>> Review<'a, O> {
+    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
+    pub fn parse_with_object(body: &'a [u8]) -> Option<Self> {
+        // The skipped parts must be valid UTF-8 too.
+        serde_json::from_str(str::from_utf8(body).ok()?).ok()
+    }
+}
+
+impl<'a> Request<'a> {
+    /// Parses the request's object. Returns `None` if it is missing or malformed.
+    pub(super) fn parse_object<T: Deserialize<'a>>(&self) -> Option<T> {
+        let object = self.object?;
+        serde_json::from_str(object.get()).ok()
+    }
+}
+
+impl<O> Request<'_, O> {
+    /// Returns whether the request URL specifies a dry run.
+    pub(super) fn is_dry_run(&self) -> bool {
+        self.dry_run == Some(true)
+    }
+
+    /// Returns the requester's user name, or an empty string if there is none.
+    pub fn user(&self) -> &str {
+        self.user_info
+            .as_ref()
+            .and_then(|user| user.username.as_deref())
+            .unwrap_or_default()
+    }
+}
+
+impl Eviction<'_> {
+    /// Returns whether `deleteOptions` specifies a dry run.
+    pub fn is_dry_run(&self) -> bool {
+        self.delete_options
+            .as_ref()
+            .and_then(|options| options.dry_run.as_ref())
+            .is_some_and(|dry_run| !dry_run.is_empty())
+    }
+
+    /// Returns the grace period that replaces the pod's own, if any.
+    pub fn grace_period_seconds(&self) -> Option<i64> {
+        self.delete_options.as_ref()?.grace_period_seconds
+    }
+
+    /// Returns the UID precondition, if any.
+    pub fn uid(&self) -> Option<&str> {
+        let preconditions = self.delete_options.as_ref()?.preconditions.as_ref()?;
+        preconditions.uid.as_deref().filter(|uid| !uid.is_empty())
+    }
+}
+
+/// The response to an AdmissionReview.
+#[derive(Clone, Debug, Default)]
+pub struct AdmissionResponse {
+    /// The status to return to the client. `None` if the request is allowed.
+    pub denial: Option<Denial>,
+    /// Warnings for the client to print.
+    pub warnings: Vec<String>,
+    /// The serialized JSON Patch. `None` if the object is not modified.
+    pub patch: Option<Vec<u8>>,
+}
+
+/// A denial with HTTP 429, like that of a PodDisruptionBudget. Most eviction clients retry on this status.
+///
+/// The cause [`ORIGINAL_POD_GONE`] is sent with HTTP 404 instead, which clients treat as a completed eviction.
+#[derive(Clone, Debug)]
+pub struct Denial {
+    /// The `message` of the Status.
+    pub message: String,
+    /// Machine-readable cause, in CamelCase.
+    pub cause: &'static str,
+    /// What the hold is waiting for. Sent as the message of the cause.
+    pub awaited: String,
+    /// Seconds after which the client library retries automatically.
+    pub retry_after_seconds: Option<i32>,
+}
+
+#[derive(Serialize)]
+struct WireStatus<'a> {
+    status: &'static str,
+    code: u16,
+    reason: &'static str,
+    message: &'a str,
+    details: WireDetails<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WireDetails<'a> {
+    causes: [WireCause<'a>; 1],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_seconds: Option<i32>,
+}
+
+#[derive(Serialize)]
+struct WireCause<'a> {
+    reason: &'a str,
+    message: &'a str,
+}
+
+impl AdmissionResponse {
+    /// Allows the request with a warning.
+    pub fn allow_with_warning(warning: String) -> Self {
+        Self {
+            warnings: vec![warning],
+            ..Self::default()
+        }
+    }
+
+    /// Encodes the response to the review with this UID. The constant parts are written as literals, because serializing
+    /// them costs as much as the decision.
+    pub fn encode(&self, api_version: Option<&str>, uid: &str) -> Vec<u8> {
+        let mut json = Vec::with_capacity(INITIAL_CAPACITY);
+
+        match api_version {
+            Some(version) if version != V1 => append(&mut json, r#"{"apiVersion":"#, version),
+            _ => {
+                json.extend_from_slice(br#"{"apiVersion":""#);
+                json.extend_from_slice(V1.as_bytes());
+                json.push(b'"');
+            }
+        }
+        append(
+            &mut json,
+            r#","kind":"AdmissionReview","response":{"uid":"#,
+            uid,
+        );
+
+        match &self.denial {
+            Some(denial) => append(&mut json, r#","allowed":false,"status":"#, &denial.status()),
+            None => json.extend_from_slice(br#","allowed":true"#),
+        }
+        if !self.warnings.is_empty() {
+            append(&mut json, r#","warnings":"#, &self.warnings);
+        }
+        if let Some(patch) = &self.patch {
+            json.extend_from_slice(br#","patchType":"JSONPatch","patch":""#);
+            append_base64(&mut json, patch);
+            json.push(b'"');
+        }
+
+        json.extend_from_slice(b"}}");
+        json
+    }
+}
+
+impl Denial {
+    fn status(&self) -> WireStatus<'_> {
+        let (code, reason, retry_after_seconds) = match self.cause {
+            ORIGINAL_POD_GONE => (404, "NotFound", None),
+            _ => (429, "TooManyRequests", self.retry_after_seconds),
+        };
+        let cause = WireCause {
+            reason: self.cause,
+            message: &self.awaited,
+        };
+
+        WireStatus {
+            status: "Failure",
+            code,
+            reason,
+            message: &self.message,
+            details: WireDetails {
+                causes: [cause],
+                retry_after_seconds,
+            },
+        }
+    }
+}
+
+/// The AdmissionReview version that the webhook configurations request.
+const V1: &str = "admission.k8s.io/v1";
+
+/// Initial buffer capacity. Most responses and patches fit without reallocation.
+pub(super) const INITIAL_CAPACITY: usize = 1024;
+
+/// Appends the raw JSON `prefix`, and then the serialized `value`.
+pub(super) fn append(json: &mut Vec<u8>, prefix: &str, value: &(impl Serialize + ?Sized)) {
+    json.extend_from_slice(prefix.as_bytes());
+    // Strings, numbers and types composed of them always serialize.
+    let _ = serde_json::to_writer(json, value);
+}
+
+fn append_base64(json: &mut Vec<u8>, bytes: &[u8]) {
+    static BASE64: LazyLock<Simd> = LazyLock::new(|| Simd::standard(PAD));
+
+    let start = json.len();
+    let encoded_length = bytes.len().div_ceil(3) * 4;
+    json.resize(start + encoded_length, 0);
+    // Cannot fail: the buffer was just resized to fit.
+    let _ = BASE64.encode_slice(bytes, &mut json[start..]);
+}
+
+#[cfg(test)]
+mod tests;
