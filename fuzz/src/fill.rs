@@ -9,7 +9,7 @@ use belay_cache::project;
 use belay_cache::project::busy::OwnerFields;
 use belay_cache::watch::Sink as _;
 use belay_cache::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_holds::cost::cluster::Cluster;
+use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::GroupKind;
 use belay_holds::view::handover::RECORDS_ANNOTATION;
 use belay_resources::config::DeletionCost;

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use belay_cache::settings::Settings;
-use belay_holds::busy::expression::{Expression, Inputs};
+use belay_busy_rules::expression::{Expression, Inputs};
 use belay_input::Cluster;
 use belay_manifests::Manifests;
 use belay_resources::config::Config;

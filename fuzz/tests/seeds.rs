@@ -61,7 +61,7 @@ fn config_and_expression_seeds_are_valid() {
     for (name, seed) in seeds(repository(), "expression").unwrap() {
         let text = String::from_utf8(seed).unwrap();
         let known = ["pod", "owner", "linked", "related", "now", "maxBusy"];
-        let compiled = belay_holds::busy::expression::Expression::compile(&text, &known);
+        let compiled = belay_busy_rules::expression::Expression::compile(&text, &known);
         assert!(compiled.is_ok(), "{name}: {text}: {compiled:?}");
     }
 }

@@ -13,7 +13,7 @@ use super::output::{OutputArgs, write_err};
 use belay_cache::live::schemas;
 use belay_input::Cause;
 use belay_input::parsing::{MAX_OBJECT_BYTES, read_text};
-use belay_plan_report::page::{HumanReadable, Page, Tone};
+use belay_terminal::page::{HumanReadable, Page, Tone};
 use belay_resources::config::{Config, ConfigError, Mistake, Schemas};
 
 pub(super) const HELP: &str = "Examples:

@@ -131,13 +131,13 @@ impl ConnectArgs {
         if let Some(path) = &self.kubeconfig {
             flags.push(format!(
                 " --kubeconfig={}",
-                belay_kube_rules::shell::word(&path.to_string_lossy())
+                belay_messages::shell::word(&path.to_string_lossy())
             ));
         }
         if let Some(context) = &self.context {
             flags.push(format!(
                 " --context={}",
-                belay_kube_rules::shell::word(context)
+                belay_messages::shell::word(context)
             ));
         }
         flags.concat()

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use belay_drain::{Format, Mode, Options, Proposal, Reporter, Signals, Stop, Stopped};
-use belay_plan_report::page::{HumanReadable as _, Page};
+use belay_terminal::page::{HumanReadable as _, Page};
 
 pub(super) use self::args::DrainArgs;
 use self::args::Output;

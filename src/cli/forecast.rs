@@ -14,10 +14,10 @@ mod tests;
 use std::process::ExitCode;
 
 use belay_forecast::{Forecast, Gap, Severity};
-use belay_plan::ManifestAccount;
-use belay_plan_report::forecast::{github_annotations, markdown, write_screen, write_wide};
+use belay_messages::ManifestAccount;
+use belay_forecast_report::{github_annotations, markdown, write_screen, write_wide};
 use belay_plan_report::html;
-use belay_plan_report::page::{HumanReadable, Page};
+use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_err, write_out};
@@ -75,7 +75,7 @@ pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
 
 fn print(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<()> {
     match args.output {
-        Format::Html => write_out(html::forecast_page(forecast)?.as_bytes()),
+        Format::Html => write_out(belay_forecast_report::html::forecast_page(forecast)?.as_bytes()),
         Format::Markdown => write_out(markdown(forecast).as_bytes()),
         Format::Github => write_out(github_annotations(forecast).as_bytes()),
         Format::Text | Format::Wide | Format::Json => {

@@ -8,7 +8,7 @@ use clap::{Args, ColorChoice, ValueEnum};
 use serde::Serialize;
 use terminal_size::{Width, terminal_size_of};
 
-use belay_plan_report::page::{HumanReadable, Page, escape_invisible};
+use belay_terminal::page::{HumanReadable, Page, escape_invisible};
 
 /// Minimum output width. In fewer columns, tables would be unreadable.
 const MIN_WIDTH: usize = 40;

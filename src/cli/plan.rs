@@ -15,7 +15,7 @@ use belay_input::karpenter_metrics;
 use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
 use belay_plan::{Plan, PlanOptions, Savings};
 use belay_plan_report::html;
-use belay_plan_report::page::{HumanReadable, Page};
+use belay_terminal::page::{HumanReadable, Page};
 use belay_plan_report::plan::{write_screen, write_wide};
 use belay_planner::{plan, savings};
 use belay_resources::ConsolidationPlanStatus;

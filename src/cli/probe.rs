@@ -23,7 +23,7 @@ use super::connect::ConnectArgs;
 use super::output::OutputArgs;
 use super::{FAILED, LogArgs};
 use belay_cache::live::probe::{ProbeOutcome, Prober, find_installations};
-use belay_plan_report::page::{HumanReadable, Page, Tone};
+use belay_terminal::page::{HumanReadable, Page, Tone};
 
 /// Exit code if the API server does not reach the webhook. It differs from 1 (the probe could not run) and from 2, so
 /// that a hook does not mistake invalid arguments for an outage.

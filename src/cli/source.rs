@@ -7,7 +7,7 @@ use belay_forecast_input::forecast::busy;
 use belay_forecast_input::forecast::installation::{self, Installation};
 use belay_forecast_input::input::progress::ProgressLine;
 use belay_forecast_input::input::{Kinds, read_live_cluster};
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use clap::{Args, ValueHint};
 use kube::Client;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use arc_swap::ArcSwap;
-use belay_holds::busy::Rule;
-use belay_holds::cost::cluster::Cluster;
+use belay_busy_rules::Rule;
+use belay_cost_ranking::cluster::Cluster;
 use kube::Client;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;

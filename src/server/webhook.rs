@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use belay_holds::cost::cluster::Cluster;
+use belay_cost_ranking::cluster::Cluster;
 use futures::FutureExt as _;
 use kube::Client;
 use tokio::runtime::{Builder, Handle, Runtime};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_objects::{FitQuery, Options};
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot, name};
-use belay_plan::Reason;
+use belay_messages::Reason;
 use belay_scheduler::fit::{PodFit, fit};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::snapshots::{Snapshot, ZONE};
-use belay_plan::Search;
+use belay_scheduler::scheduler::Search;
 use serde_json::json;
 
 use crate::consolidation::{anti_affinity_term, describe_command};

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use belay_holds::cost::{CostOwner, CostPod, Readiness, removal};
+use belay_holds::view::cost::{CostOwner, CostPod, Readiness};
+use belay_holds::scale_down;
 use belay_holds::ownership::Record;
 use belay_holds::view::PodPhase;
 use belay_testing::chance::SeededRng;
@@ -208,7 +209,7 @@ fn predicted_removal_order_matches_kubernetes() {
         let cost = |index: usize| {
             CostOwner::read(case.costs[index].as_deref(), &Record::default()).effective()
         };
-        let predicted = removal::order(&pods, &related, cost, NOW);
+        let predicted = scale_down::order(&pods, &related, cost, NOW);
         let active: Vec<usize> = (0..pods.len())
             .filter(|&index| pods[index].is_active())
             .collect();

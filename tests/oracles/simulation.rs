@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned::cluster;
 use belay_oracles::snapshots::{Recipe, Snapshot};
-use belay_plan::{PlanOptions, Reason, Search};
+use belay_plan::PlanOptions;
+use belay_messages::Reason;
+use belay_scheduler::scheduler::Search;
 use belay_planner::plan;
 use serde_json::{Value, json};
 

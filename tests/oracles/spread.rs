@@ -11,10 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use belay_holds::cost::{
-    Constraint, CostOwner, CostPod, Input, KeepReason, NodeFacts, Nodes, Options, Pass, Readiness,
-    SetKind, SetView, SkipReason, ValueContext, at_bind, pass, removal,
-};
+use belay_cost_ranking::{Constraint, Input, KeepReason, NodeFacts, Nodes, Options, Pass, SetKind, SetView, SkipReason, ValueContext, at_bind, pass};
+use belay_holds::view::cost::{CostOwner, CostPod, Readiness};
+use belay_holds::scale_down;
 use belay_holds::view::{NodeView, PodPhase};
 use belay_testing::chance::SeededRng;
 use jiff::{SignedDuration, Timestamp};
@@ -200,7 +199,7 @@ impl Case {
 
     fn scale_down(&mut self, count: usize) {
         let pods: Vec<&CostPod> = self.pods.iter().collect();
-        let order = removal::order(
+        let order = scale_down::order(
             &pods,
             &[],
             |index| pods[index].cost_owner.effective(),

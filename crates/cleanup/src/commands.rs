@@ -1,7 +1,7 @@
 //! Undoes unfinished consolidation commands, as the controller does after it leaves `Execute` mode.
 
 use anyhow::bail;
-use belay_holds::consolidation::{Action, Input, Next, ObservedState, Step, next};
+use belay_execute_steps::{Action, Input, Next, ObservedState, Step, next};
 use belay_holds::view::ObjectRef;
 use belay_kube_rules::labels::REPLACEMENT;
 use belay_kube_rules::taints::CONSOLIDATING;

@@ -5,10 +5,10 @@ use std::fmt;
 use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
 use belay_holds::handover::min_ready::MIN_READY_LABEL;
 use belay_holds::view::ObjectRef;
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 use serde::Serialize;
 
-use belay_plan_report::page::{HumanReadable, Page};
+use belay_terminal::page::{HumanReadable, Page};
 
 /// An object that needed a cleanup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

@@ -1,4 +1,4 @@
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 use belay_testing::TempDir;
 use clap::Parser;
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use belay_forecast::Baseline;
 use belay_input::Cause;
 use belay_input::parsing::read_text;
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 
 /// Loads the JSON of an earlier forecast. `-` is standard input.
 pub(in crate::cli) fn load(path: &Path) -> anyhow::Result<Baseline> {

@@ -12,7 +12,7 @@ use belay_forecast_input::input::Input;
 use belay_input::{Cluster, Ignore, Source};
 use belay_manifests::{ChangeSet, Manifests, Purpose};
 use belay_objects::InstanceType;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::builder::SavedNodes;
 use jiff::Timestamp;
 
@@ -209,7 +209,7 @@ fn old_snapshot_warning(taken_at: Timestamp, now: Timestamp) -> Option<Warning> 
         return None;
     }
 
-    let age = belay_kube_rules::wording::counted(days, "day");
+    let age = belay_messages::wording::counted(days, "day");
     let message = format!(
         "The snapshot is {age} old, and the cluster is assumed to be unchanged. Run `belay snapshot` again."
     );

@@ -4,8 +4,8 @@ use kube::{Api, Client};
 
 use crate::cli::output::write_err;
 use belay_cache::client::describe;
-use belay_plan_report::page::Page;
-use belay_plan_report::words::list_within_width;
+use belay_terminal::page::Page;
+use belay_terminal::words::list_within_width;
 use belay_resources::consolidation_plan::{NAME, OBJECT};
 use belay_resources::{ConsolidationPlan, ConsolidationPlanStatus};
 

@@ -1,6 +1,8 @@
 use std::path::Path;
 
-use belay_plan::{MinSavings, Reason, Search};
+use belay_plan::MinSavings;
+use belay_messages::Reason;
+use belay_scheduler::scheduler::Search;
 use belay_resources::config::Consolidation;
 use clap::Parser;
 

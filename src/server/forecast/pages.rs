@@ -10,8 +10,8 @@ use axum::body::Bytes;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use belay_forecast::{Forecast, SavedBaseline};
-use belay_plan_report::html::{StartPage, forecast_page};
-use belay_plan_report::page::escape_invisible;
+use belay_forecast_report::html::{StartPage, forecast_page};
+use belay_terminal::page::escape_invisible;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri, header};
 

@@ -13,7 +13,8 @@ mod table;
 use belay_objects::Options;
 use belay_oracles::fragmented::{Family, Fragmented, fragmented};
 use belay_oracles::snapshots::Snapshot;
-use belay_plan::{HourlyPrice, PlanOptions, Search};
+use belay_plan::{HourlyPrice, PlanOptions};
+use belay_scheduler::scheduler::Search;
 use belay_planner::savings;
 
 use table::Table;

@@ -142,7 +142,7 @@ const EXECUTION: &[&str] = &[
     "crates/cleanup/src/commands.rs",
     "crates/eviction/cache/src/apply/commands",
     "crates/eviction/controllers/src/execute",
-    "crates/eviction/holds/src/consolidation",
+    "crates/consolidation/execute/steps/src",
     "crates/consolidation/planner/src/execute",
     "crates/eviction/webhook/src/steering.rs",
     "tests/suites/execute",
@@ -265,7 +265,7 @@ pub(super) static STAGES: &[Stage] = &[
     suite("cost", Tier::Release, &["cost::"], [2, 1]).subject(&[
         "crates/eviction/cache/src/cache/costs",
         "crates/eviction/controllers/src/costs",
-        "crates/eviction/holds/src/cost",
+        "crates/consolidation/deletion-costs/ranking/src",
         "tests/suites/cost",
     ]),
     suite("karpenter", Tier::Extended, &["karpenter::"], [1, 3]).needs(&[Need::Karpenter]),
@@ -277,7 +277,7 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::Karpenter])
     .subject(&[
-        "crates/eviction/holds/src/cost",
+        "crates/consolidation/deletion-costs/ranking/src",
         "crates/eviction/forecast/src/node_pools.rs",
         "crates/consolidation/planner/src/plan",
         "tests/suites/karpenter",

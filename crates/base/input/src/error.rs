@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use thiserror::Error;
 
 use super::limits::{self, EXPANSION_TOO_LARGE, FORMAT};

@@ -47,7 +47,7 @@ use std::path::Path;
 
 pub use belay_objects::RelatedKind;
 use belay_objects::{KarpenterMetrics, Kind, Object, Pod, ReplicaEncoder};
-use belay_plan::Warning;
+use belay_messages::Warning;
 
 use self::documents::Collector;
 use self::error::LineError;

@@ -10,7 +10,7 @@ mod unread;
 use std::any::Any;
 use std::path::PathBuf;
 
-use belay_plan::Warning;
+use belay_messages::Warning;
 
 pub use self::harmless::is_harmless_kind;
 use self::revisions::Counterparts;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use belay_objects::{InputContext, InputSource, Kind, Options};
-use belay_plan::Unread;
+use belay_messages::Unread;
 
 use super::warnings::InputWarning;
 use super::{Cluster, InputInfo, UnreadKind};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use belay_kube_rules::wording::and_more;
+use belay_messages::wording::and_more;
 use belay_objects::{Kind, RelatedKind};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use serde::{Deserialize, Serialize};
 
 use super::error::LineError;

@@ -3,6 +3,7 @@
 //!
 //! This crate depends on neither of them. Like them, it uses no client, runtime, clock or randomness.
 
+pub mod object;
 pub mod annotations;
 pub mod api_versions;
 pub mod do_not_disrupt;
@@ -21,9 +22,7 @@ pub mod pod_disruption_budget;
 pub mod pre_stop;
 pub mod quorum;
 pub mod scale_down;
-pub mod shell;
 pub mod taints;
-pub mod wording;
 pub mod workload;
 
 pub use int_or_percent::IntOrPercent;

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use belay_input::parsing::UnreadFile;
-use belay_kube_rules::wording::not_checked;
-use belay_plan::{ManifestAccount, NotChecked, Warning, WarningReason};
+use belay_messages::wording::not_checked;
+use belay_messages::{ManifestAccount, NotChecked, Warning, WarningReason};
 
 /// Why a file or an object is not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_input::parsing::{UnreadFile, is_harmless_kind};
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::{ConfigMapAddresses, Object};
-use belay_plan::{ManifestAccount, NotChecked, Warning};
+use belay_messages::{ManifestAccount, NotChecked, Warning};
 
 pub(crate) use self::cron_job::CronJob;
 use crate::account::{self, Omission};

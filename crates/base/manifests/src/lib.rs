@@ -26,7 +26,7 @@ pub use belay_input::parsing::Purpose;
 use belay_input::parsing::{ManifestFiles, ManifestSource, UnreadFile};
 use belay_input::{Ignore, ReadError, Source};
 use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
-use belay_plan::Warning;
+use belay_messages::Warning;
 use thiserror::Error;
 
 use self::account::Omission;

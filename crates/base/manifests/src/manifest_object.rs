@@ -18,7 +18,7 @@ use belay_kube_rules::api_versions::{APPS_V1, BATCH_V1};
 use belay_objects::{
     AppliedFields, ConfigMapAddresses, Object, RelatedKind, RelatedObject, ScalerSpec,
 };
-use belay_plan::NotChecked;
+use belay_messages::NotChecked;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 

@@ -26,9 +26,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_input::{Cause, Cluster};
 use belay_kube_rules::api_versions::POLICY_V1BETA1;
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::{AppliedFields, Change, Kind, ManifestChanges, Object, Pod};
-use belay_plan::{ManifestAccount, Warning, WarningReason};
+use belay_messages::{ManifestAccount, Warning, WarningReason};
 use jiff::Timestamp;
 use thiserror::Error;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_input::parsing::MAX_NAMES_PER_WARNING;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use belay_objects::Object;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use crate::limits::MAX_LISTED;
 use crate::manifest_object::{Content, Manifest, ManifestId};

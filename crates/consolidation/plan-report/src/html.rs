@@ -4,7 +4,6 @@
 //! Its Content Security Policy allows only the style sheet, so even unescaped text could not load or run anything.
 
 mod bar;
-mod forecast;
 mod stage;
 mod steps;
 mod summary;
@@ -17,14 +16,15 @@ mod tests;
 use askama::Template;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use belay_plan::{NodeVerdict, Plan, Savings, Warning};
+use belay_plan::{NodeVerdict, Plan, Savings};
+use belay_messages::Warning;
 use belay_scheduler::NodePicture;
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 
 use crate::overview::{self, Finding, Headline, Outlook};
 use stage::NodeStates;
 
-pub use forecast::{StartPage, forecast_page};
+pub use belay_forecast_report::html::{StartPage, forecast_page};
 
 /// The maximum number of rows in the table of steps.
 const MAX_LISTED_STEPS: usize = 12;
@@ -62,7 +62,7 @@ struct Page<'a> {
 pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
     let savings = &*overview::presentable(savings);
     let (warnings, minor_warnings) = overview::split_warnings(savings);
-    let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
+    let style = format!("{}{}", include_str!("../../../base/html/src/style.css"), bar::widths());
 
     let all_steps = &savings.target.steps;
     let (listed, omitted) = all_steps.split_at(all_steps.len().min(MAX_LISTED_STEPS));

@@ -1,6 +1,6 @@
 //! Formats the hourly prices of a plan as monthly amounts.
 
-use crate::words::number;
+use belay_terminal::words::number;
 
 /// The hours per month that cloud price lists use: one twelfth of a year.
 pub(crate) const HOURS_PER_MONTH: f64 = 730.0;

@@ -4,13 +4,13 @@ mod kept;
 
 use std::borrow::Cow;
 
-use belay_plan::{
-    AutoscalerVerdict, BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, PriceSource, Reason,
-    Savings, Step, Warning, WarningReason,
-};
+use belay_plan::{AutoscalerVerdict, BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, Savings, Step};
+use belay_scheduler::model::PriceSource;
+use belay_messages::{Reason, Warning, WarningReason};
 
 use crate::money::{HOURS_PER_MONTH, monthly};
-use crate::words::{counted, first_and_count, grouped, number};
+use belay_messages::wording::counted;
+use belay_terminal::words::{first_and_count, grouped, number};
 
 pub(crate) use kept::{by_reason, other_nodes};
 

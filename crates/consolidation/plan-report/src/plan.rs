@@ -10,10 +10,11 @@ mod tests;
 pub use screen::write_screen;
 pub use wide::write_wide;
 
-use belay_plan::{Savings, Warning};
+use belay_plan::Savings;
+use belay_messages::Warning;
 
 use crate::overview::{Finding, Headline};
-use crate::page::Page;
+use belay_terminal::page::Page;
 
 /// The heading of the blockers.
 const BLOCKERS: &str = "What blocks further savings";

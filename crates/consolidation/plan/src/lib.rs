@@ -4,33 +4,31 @@
 
 mod autoscaler;
 mod hourly_price;
-mod manifest_account;
 mod min_savings;
 mod namespaces;
 mod options;
 mod plan;
 mod pools;
 mod prices;
-mod reason;
 mod savings;
-mod unread;
-mod warning;
 
 pub use autoscaler::AutoscalerVerdict;
 pub use hourly_price::HourlyPrice;
-pub use manifest_account::{ManifestAccount, NotChecked};
+pub use belay_messages::manifest_account::{ManifestAccount, NotChecked};
 pub use min_savings::MinSavings;
 pub use namespaces::{NamespaceExclusion, NamespaceExclusions};
-pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
+pub use options::{Coverage, PlanOptions, ZoneBudget};
+pub use belay_scheduler::scheduler::{Destinations, Isolation, Search};
 pub use plan::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan,
     ReplacementReport,
 };
 pub use pools::{KeptBy, NodeOutcome, PoolSummary, Tally};
-pub use prices::{PriceSource, Prices};
-pub use reason::{Because, Reason, ReasonDetail};
+pub use belay_scheduler::model::PriceSource;
+pub use prices::Prices;
+pub use belay_messages::reason::{Because, Reason, ReasonDetail};
 pub use savings::{
     BlockerReport, Change, NewNodeReport, NodeVerdict, PlanVerdict, Savings, Step, Target,
 };
-pub use unread::Unread;
-pub use warning::{Warning, WarningReason};
+pub use belay_messages::unread::Unread;
+pub use belay_messages::warning::{Warning, WarningReason};

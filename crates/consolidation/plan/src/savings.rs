@@ -6,9 +6,10 @@ use serde::Serialize;
 use crate::autoscaler::AutoscalerVerdict;
 use crate::hourly_price::HourlyPrice;
 use crate::plan::Move;
-use crate::prices::{PriceSource, Prices};
-use crate::reason::Reason;
-use crate::warning::Warning;
+use belay_scheduler::model::PriceSource;
+use crate::prices::Prices;
+use belay_messages::reason::Reason;
+use belay_messages::warning::Warning;
 
 /// How much the cluster could save, how to get there, and what blocks further savings.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -2,7 +2,7 @@
 
 use std::cmp::{Ordering, Reverse};
 
-use belay_plan::Search;
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::new_node::price::{self, NoReplacement, Replacement};

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use belay_plan::Search;
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::ids::{NodeId, PoolId};
 
 use super::balanced;

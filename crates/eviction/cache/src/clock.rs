@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use belay_holds::drain::Moment;
+use belay_kube_rules::Moment;
 use jiff::Timestamp;
 
 /// A source of wall time and uptime.

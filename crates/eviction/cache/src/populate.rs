@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use belay_holds::busy::{Rule, WaitFor};
+use belay_busy_rules::{Rule, WaitFor};
 use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::hold::Rules;
 use belay_holds::lifecycle;

@@ -21,8 +21,8 @@ pub mod termination;
 #[cfg(test)]
 mod tests;
 
-use belay_holds::busy::hints;
-use belay_holds::cost::COST_ANNOTATION;
+use belay_busy_rules::hints;
+use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_holds::node_removal::PREEMPTION_SCHEDULED;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use belay_holds::cost::cluster::{NamespacedName, ReconcileOutcome};
-use belay_holds::cost::{Write, write};
+use belay_cost_ranking::cluster::{NamespacedName, ReconcileOutcome};
+use belay_cost_ranking::{Write, write};
 use belay_holds::ownership::Removals;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;

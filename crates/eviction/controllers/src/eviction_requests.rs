@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use belay_holds::action::Action;
-use belay_holds::busy::eviction as busy_eviction;
-use belay_holds::drain::Moment;
+use belay_busy_rules::eviction as busy_eviction;
+use belay_kube_rules::Moment;
 use belay_holds::eviction::{self, EvictionOutcome};
 use belay_holds::hold;
 use belay_holds::lifecycle::{

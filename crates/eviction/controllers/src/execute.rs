@@ -1,10 +1,10 @@
 //! The consolidation executor. In `Execute` mode, it selects commands and executes the steps from
-//! `belay_holds::consolidation`. In `Advise` mode, it only cleans up after earlier commands.
+//! `belay_execute_steps`. In `Advise` mode, it only cleans up after earlier commands.
 //!
 //! A command is a set of nodes to remove, plus the nodes that replace them. Each reconcile does the following:
 //!
 //! 1. It reads the running commands from the ConsolidationPlan.
-//! 2. For each command, it observes the cluster (`observe`, `clearance`), and lets [`consolidation::next`] decide. Then
+//! 2. For each command, it observes the cluster (`observe`, `clearance`), and lets [`belay_execute_steps::next`] decide. Then
 //!    it runs the validation (`validate`) or performs the writes that the decision requests.
 //! 3. If another command can start, it cleans up objects that no command covers. Then it searches for the next command
 //!    (`choose`), and records that command before it changes anything.
@@ -28,9 +28,7 @@ use belay_cache::apply::plans::ensure;
 use belay_cache::apply::{ApplyError, belay_patch_params, commands};
 use belay_cache::clock::Clock;
 use belay_cache::live::commands::recorded_state;
-use belay_holds::consolidation::{
-    self, Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step,
-};
+use belay_execute_steps::{Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step};
 use belay_objects::Kind;
 use belay_plan::PlanOptions;
 use belay_planner::NextStep;
@@ -319,12 +317,12 @@ impl Controller {
             verdict: None,
             now: Clock::wall(),
         };
-        let mut next = consolidation::next(&input);
+        let mut next = belay_execute_steps::next(&input);
         if let Next::Validate(request) = &next
             && let Some(execution) = &observed.execution
         {
             let verdict = self.validate(request, execution, &observed.others).await?;
-            next = consolidation::next(&Input {
+            next = belay_execute_steps::next(&Input {
                 verdict: verdict.as_ref(),
                 now: Clock::wall(),
                 ..input
@@ -396,7 +394,7 @@ impl Controller {
 
         let pools = command.node_pools.clone();
         let has_replacements = !command.replacements.is_empty();
-        let actions = consolidation::begin(plan_object, running, command, Clock::wall());
+        let actions = belay_execute_steps::begin(plan_object, running, command, Clock::wall());
         let delay = self.write(&observed, &actions).await?;
 
         for pool in &pools {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use belay_forecast::{
     Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, cron_job_of, identity,
 };
-use belay_kube_rules::shell;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::shell;
+use belay_messages::wording::list_at_most;
 
 /// The subjects that `--accept` can always specify, although they exist only in findings.
 const CONTROL_PLANE: [&str; 2] = ["ControlPlane/etcd", "ControlPlane/kube-apiserver"];

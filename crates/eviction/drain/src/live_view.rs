@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use belay_forecast::duration;
-use belay_kube_rules::wording::{and_more, counted};
-use belay_plan_report::page::escape_invisible;
+use belay_messages::wording::{and_more, counted};
+use belay_terminal::page::escape_invisible;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use jiff::Timestamp;
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use belay_forecast::{
     Course, Finding, FindingReason, PlannedHandover, Severity, WorkloadId, duration,
 };
-use belay_kube_rules::wording::{counted, list_at_most, with_omitted};
-use belay_plan_report::page::Page;
+use belay_messages::wording::{counted, list_at_most, with_omitted};
+use belay_terminal::page::Page;
 
 use crate::consent::{argument, outlasts_run};
 

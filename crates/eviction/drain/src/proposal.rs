@@ -13,7 +13,7 @@ use belay_forecast::{
 };
 use belay_forecast_input::drain_plan::{DrainPlan, DrainQuery};
 use belay_kube_rules::IntOrPercent;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 

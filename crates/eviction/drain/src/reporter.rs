@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use belay_cache::clock::Clock;
 use belay_forecast::duration;
-use belay_plan_report::page::{HumanReadable, Page, escape_invisible};
+use belay_terminal::page::{HumanReadable, Page, escape_invisible};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};

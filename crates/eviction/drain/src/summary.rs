@@ -6,8 +6,8 @@ mod tests;
 use std::collections::BTreeSet;
 
 use belay_forecast::{WorkloadId, duration};
-use belay_kube_rules::wording::{counted, list_at_most};
-use belay_plan_report::page::{HumanReadable, Page, Row};
+use belay_messages::wording::{counted, list_at_most};
+use belay_terminal::page::{HumanReadable, Page, Row};
 use serde::Serialize;
 
 use crate::node_test::TestParts;

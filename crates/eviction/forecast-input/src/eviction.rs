@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use belay_cache::cache::index::Index;
 use belay_cache::settings::Settings;
-use belay_holds::busy::eviction as busy_eviction;
-use belay_holds::drain::Moment;
+use belay_busy_rules::eviction as busy_eviction;
+use belay_kube_rules::Moment;
 use belay_holds::eviction::{self, BusyRuleResult, EvictionOutcome};
 use belay_holds::hold;
 use jiff::Timestamp;

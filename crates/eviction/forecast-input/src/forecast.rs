@@ -41,7 +41,7 @@ use belay_kube_rules::PodPhase;
 use belay_kube_rules::duration::{grace_period, saturating_seconds};
 use belay_objects::autoscaler_flags::karpenter_minor;
 use belay_objects::{EvictionHold, Object, Pod, RelatedKind, ServiceRef};
-use belay_plan::Warning;
+use belay_messages::Warning;
 use belay_scheduler::Builder;
 use jiff::Timestamp;
 

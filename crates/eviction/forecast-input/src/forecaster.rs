@@ -9,7 +9,7 @@ use belay_forecast::{BelayState, Facts, Forecast, NodeSelection, Query};
 use belay_input::{Cluster, InputInfo};
 use belay_manifests::ChangeSet;
 use belay_objects::{Change, Kind, RelatedKind};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use jiff::Timestamp;
 
 use crate::forecast::installation::Installation;

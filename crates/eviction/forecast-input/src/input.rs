@@ -10,7 +10,7 @@ pub use belay_input::Progress;
 use belay_input::{Cluster, InputInfo, Related, RelatedKind, karpenter_metrics};
 use belay_kube_rules::PodPhase;
 use belay_objects::{FitQuery, Object, Options, Pod};
-use belay_plan::Warning;
+use belay_messages::Warning;
 use belay_scheduler::Builder;
 use belay_scheduler::fit::{FitReport, fit};
 use jiff::Timestamp;

@@ -12,7 +12,7 @@ pub(crate) use availability::{downtime, no_node, unschedulable};
 use belay_holds::evictors::format_duration;
 use belay_kube_rules::eviction::Marker;
 use belay_kube_rules::managers::Manager;
-use belay_plan::Reason;
+use belay_messages::Reason;
 use belay_scheduler::drain::{RejectedBy, Rejection};
 pub(crate) use budgets::{MULTIPLE_BUDGETS, USED_BY_UNHEALTHY, allows_none, used_by_pending};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 

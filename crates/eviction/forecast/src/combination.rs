@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_kube_rules::wording::counted;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::counted;
+use belay_messages::{Warning, WarningReason};
 
 use crate::harm;
 use crate::report::{Finding, Forecast, ForecastResult, Impact, Severity, WorkloadId};

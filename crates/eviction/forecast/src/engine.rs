@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use belay_objects::Options;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::Builder;
 use belay_scheduler::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;

@@ -1,7 +1,7 @@
 //! Decides whether a forecast has read all input that can change its result. The headline and the exit code both follow it.
 
-use belay_kube_rules::wording::{counted, with_omitted};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::{counted, with_omitted};
+use belay_messages::{Warning, WarningReason};
 
 use crate::report::{Forecast, MissingPods, Severity};
 

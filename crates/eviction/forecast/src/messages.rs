@@ -5,7 +5,7 @@ use belay_holds::policy::Mode;
 use belay_kube_rules::drainability::Blocker;
 use belay_kube_rules::eviction::Marker;
 use belay_kube_rules::operators::{Operator, Requirement};
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::PodTarget;
 use belay_scheduler::drain::{BudgetIndex, PodIndex, Rejection};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::drain::{ClosedPool, Closure, DrainModel, NodeIndex};
 
 use crate::advice::comment;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use belay_objects::Change;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use crate::baseline::Baseline;
 use crate::findings::SHORTAGES;

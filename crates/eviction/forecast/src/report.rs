@@ -10,8 +10,8 @@ mod workload_id;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_holds::evictors::{EvictionClient, format_duration};
-use belay_kube_rules::wording::list_at_most;
-use belay_plan::{ManifestAccount, Warning};
+use belay_messages::wording::list_at_most;
+use belay_messages::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::de::value::StrDeserializer;
 use serde::{Deserialize, Serialize};

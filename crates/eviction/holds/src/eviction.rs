@@ -2,7 +2,7 @@
 //!
 //! The checks run in this order (see `docs/concepts/holds.md`):
 //!
-//! 1. The pod's busy rule ([`crate::busy::eviction::decide`]), which can decide the eviction alone.
+//! 1. The pod's busy rule ([`belay_busy_rules::eviction::decide`]), which can decide the eviction alone.
 //! 2. The policy that protects the pod's workload ([`crate::hold::decide`]). If the policy would let a pinned pod stop
 //!    now, the webhook uses the pod's hold ([`crate::pinned`]) in place of the policy's decision.
 //! 3. Whether the cache is stale ([`crate::hold::stale_cache`]). Only the webhook checks this.
@@ -12,7 +12,7 @@
 mod tests;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::{PassReason, Step};
+use crate::eviction::busy::{PassReason, Step};
 use crate::hold::{self, Request};
 use crate::view::hold::HoldSpec;
 

@@ -20,7 +20,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::drain::{self, Drain, LocalHoldState, Moment};
+use crate::drain;
+use crate::drain::{Drain, LocalHoldState};
+use belay_kube_rules::Moment;
 use crate::evictors::{self, Evictor};
 use crate::handover::awaited::Awaited;
 use crate::handover::{Situation, Workload, default_policy, method, scale, situation, step, wait};

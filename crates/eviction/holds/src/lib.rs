@@ -8,12 +8,10 @@
 //! and [`handover::reconcile`] returns the writes. For a Restart handover, both get the workload's state from
 //! [`handover::situation`], so they apply the same rule to decide whether a replacement is serving.
 
+pub mod scale_down;
 pub mod action;
 pub mod answer;
-pub mod busy;
 mod client_order;
-pub mod consolidation;
-pub mod cost;
 pub mod drain;
 pub mod eviction;
 pub mod evictors;

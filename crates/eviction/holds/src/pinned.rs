@@ -22,8 +22,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::{PassReason, Step};
-use crate::drain::Moment;
+use crate::eviction::busy::{PassReason, Step};
+use belay_kube_rules::Moment;
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
 use crate::evictors;
 use crate::hold::{self, Facts, Request, Rules};

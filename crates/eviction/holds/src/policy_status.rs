@@ -36,7 +36,7 @@ pub mod evidence;
 mod outage;
 pub mod trial;
 
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 
 pub use self::outage::{Outage, Reachability};

@@ -682,7 +682,7 @@ pub(crate) fn decide_eviction(
     rules: &crate::hold::Rules,
     facts: &crate::hold::Facts<'_>,
     memory: Option<&crate::drain::LocalHoldState>,
-    now: crate::drain::Moment,
+    now: belay_kube_rules::Moment,
 ) -> crate::hold::Decision {
     let decision = crate::hold::decide(request, rules, facts, memory, now);
     let outcome = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || {

@@ -1,4 +1,3 @@
 //! Tests that span several modules.
 
 mod model;
-mod presets;

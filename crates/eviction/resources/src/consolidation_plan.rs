@@ -115,7 +115,7 @@ pub struct ConsolidationPlanStatus {
 
 impl ConsolidationPlanStatus {
     /// Returns all running commands.
-    pub fn executions(&self) -> Vec<belay_holds::consolidation::Execution> {
+    pub fn executions(&self) -> Vec<belay_execute_steps::Execution> {
         self.execution
             .iter()
             .chain(&self.concurrent_executions)

@@ -6,7 +6,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use belay_holds::consolidation::{self as decided, NodeClaimRequirements, Reason, Source, Step};
+use belay_execute_steps::{NodeClaimRequirements, Reason, Source, Step};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

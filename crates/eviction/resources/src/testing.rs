@@ -6,7 +6,7 @@
     reason = "only tests call this code"
 )]
 
-use belay_holds::busy::Rule;
+use belay_busy_rules::Rule;
 
 use crate::config::{Config, RuleSelector};
 

@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_holds::cost::bind_annotations;
-use belay_holds::cost::cluster::{Cluster, KnownPod};
+use belay_cost_ranking::bind_annotations;
+use belay_cost_ranking::cluster::{Cluster, KnownPod};
 use jiff::Timestamp;
 use json_patch::AddOperation;
 use parking_lot::Mutex;

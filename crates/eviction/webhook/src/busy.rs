@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_holds::busy::{StateInputs, create};
+use belay_busy_rules::{StateInputs, create};
 use belay_holds::lifecycle;
 use belay_holds::ownership::Key;
 use json_patch::AddOperation;

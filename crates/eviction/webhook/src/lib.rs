@@ -91,7 +91,7 @@ pub struct Handlers {
     /// In-memory state of pods held for a handover.
     pub victims: PodMemory<belay_holds::drain::LocalHoldState>,
     /// In-memory state of pods held by a busy rule.
-    pub busy_victims: PodMemory<belay_holds::busy::eviction::ReplicaMemory>,
+    pub busy_victims: PodMemory<belay_holds::eviction::busy::ReplicaMemory>,
     /// In-memory state of pods held because the cache was stale.
     pub stale_pods: PodMemory<memory::StaleSince>,
     /// In-memory state of pods that were checked for being pinned to their node.

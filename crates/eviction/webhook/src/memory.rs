@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use belay_cache::live::pinned::Placement;
 use belay_holds::evictors::pace::Pace;
-use belay_holds::{busy, drain, pinned};
+use belay_holds::{drain, pinned};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of entries. A full drain of the largest clusters that Kubernetes supports evicts 150,000 pods over
@@ -28,7 +28,7 @@ impl Aged for drain::LocalHoldState {
     }
 }
 
-impl Aged for busy::eviction::ReplicaMemory {
+impl Aged for belay_holds::eviction::busy::ReplicaMemory {
     fn since(&self) -> Duration {
         self.first_request.uptime
     }
@@ -43,7 +43,7 @@ impl Aged for Pace {
 /// The time of the first eviction request for a pod whose cached state was stale, or of the first binding of a steered
 /// pod that could not be read.
 #[derive(Clone, Copy, Debug)]
-pub struct StaleSince(pub drain::Moment);
+pub struct StaleSince(pub belay_kube_rules::Moment);
 
 impl Aged for StaleSince {
     fn since(&self) -> Duration {

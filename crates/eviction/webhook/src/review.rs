@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
-use belay_holds::busy::eviction::ORIGINAL_POD_GONE;
+use belay_busy_rules::eviction::ORIGINAL_POD_GONE;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 

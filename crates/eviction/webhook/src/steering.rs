@@ -10,8 +10,8 @@
 
 use std::time::Duration;
 
-use belay_holds::consolidation::{PodView, SteeredWorkloads};
-use belay_holds::drain::Moment;
+use belay_execute_steps::{PodView, SteeredWorkloads};
+use belay_kube_rules::Moment;
 use kube::Client;
 use tokio::sync::Semaphore;
 use webhook_server::LogThrottle;

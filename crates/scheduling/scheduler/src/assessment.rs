@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 use belay_objects::Kind;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use crate::model::{Cluster, Pod};
 

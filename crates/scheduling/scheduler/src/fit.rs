@@ -1,5 +1,6 @@
 //! Simulates scheduling pods on existing and new nodes, and explains why the other nodes reject them.
 
+pub mod text;
 mod admission;
 mod describe;
 mod missing_kinds;
@@ -16,7 +17,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use belay_objects::{FitQuery, Options};
-use belay_plan::{Because, Reason, ReasonDetail};
+use belay_messages::{Because, Reason, ReasonDetail};
 use jiff::Timestamp;
 
 use crate::builder::{Builder, Purpose, Targets};

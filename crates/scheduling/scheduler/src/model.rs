@@ -106,7 +106,7 @@ pub struct Cluster {
     pub pod_budgets: pod_budget::PodBudgets,
     pub price_info: prices::PriceInfo,
     /// What the builder assumed about starting nodes and feature gates. Empty for a plan.
-    pub(crate) assumptions: Vec<belay_plan::Warning>,
+    pub(crate) assumptions: Vec<belay_messages::Warning>,
     pub min_sizes: Vec<groups::MinSize>,
     /// What each dedicated node exists for, by the node's name. Only set for a plan.
     pub dedicated: HashMap<String, String>,

@@ -32,6 +32,7 @@
 //! A new node's devices have the taints that all of the pool's nodes share, if the pool has several nodes. They also
 //! have the taints of DeviceTaintRules that specify no device pool.
 
+pub mod text;
 mod describe;
 mod differences;
 mod report;
@@ -41,9 +42,9 @@ mod tests;
 use std::collections::BTreeSet;
 
 use belay_kube_rules::labels::{HOSTNAME, OS};
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::{AutoscalerGroup, Meta, Options};
-use belay_plan::Unread;
+use belay_messages::Unread;
 use jiff::Timestamp;
 
 use crate::builder::{Builder, Purpose};

@@ -2,7 +2,7 @@
 
 use belay_devices::Features;
 use belay_objects::Kind;
-use belay_plan::Unread;
+use belay_messages::Unread;
 
 use crate::model::claims::ClaimName;
 use crate::model::{Cluster, FitTarget, Pod, PoolKind};

@@ -110,7 +110,7 @@ fn page_is_up_to_date() {
         );
     }
     blocks.push("## Shared flags".to_owned());
-    for (names, flags) in belay_plan_report::words::grouped(shared, users) {
+    for (names, flags) in belay_terminal::words::grouped(shared, users) {
         blocks.extend([format!("For {}:", code_list(names)), flags.join("\n")]);
     }
     assert_page("cli", "Command line", &blocks);

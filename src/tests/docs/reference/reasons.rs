@@ -40,7 +40,7 @@ const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
     ),
     (
         "Plan warnings",
-        "crates/consolidation/plan/src/warning.rs",
+        "crates/base/messages/src/warning.rs",
         "WarningReason",
     ),
     (
@@ -60,7 +60,7 @@ fn enum_variants(file: &str, name: &str) -> Vec<Entry> {
 
 /// Returns the reasons of `belay plan`, `belay fit` and `belay template`, which a macro defines.
 fn simulation_reasons() -> Vec<Entry> {
-    let source = read("crates/consolidation/plan/src/reason.rs");
+    let source = read("crates/base/messages/src/reason.rs");
     let (_, invocation) = source.split_once("\nreasons! {\n").unwrap();
     lists::variants(invocation.split_once("\n}\n").unwrap().0)
 }

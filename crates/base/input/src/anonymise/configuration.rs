@@ -36,7 +36,7 @@ pub(super) fn renamed(
 ) -> Result<Configuration, String> {
     let mut sections: Map<String, Value> =
         serde_saphyr::from_str(&configuration.text).map_err(|error| {
-            belay_kube_rules::wording::without_value(&error.without_snippet().to_string())
+            belay_messages::wording::without_value(&error.without_snippet().to_string())
         })?;
 
     sections.retain(|name, section| trim_section(name, section, for_forecast));

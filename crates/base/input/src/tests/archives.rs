@@ -2,7 +2,7 @@
 
 use std::io::{Cursor, Write as _};
 
-use belay_plan::WarningReason::{PartialInput, UnreadableObject};
+use belay_messages::WarningReason::{PartialInput, UnreadableObject};
 use zip::write::SimpleFileOptions;
 
 use super::forms::gzip;

@@ -1,6 +1,7 @@
 //! Tests that intact objects are used when other parts of the input are truncated or unreadable.
 
-use belay_plan::WarningReason::{self, PartialInput, UnreadableObject};
+use belay_messages::WarningReason;
+use belay_messages::WarningReason::{PartialInput, UnreadableObject};
 use serde_json::{Value, json};
 
 use super::written::{cluster, written};

@@ -1,6 +1,6 @@
 //! Deserializes a part of a parsed document, and reports the path of an invalid value.
 
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use belay_objects::OPTIONAL_FIELDS;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, Unexpected, Visitor};

@@ -11,7 +11,7 @@ use belay_objects::{
     Affinity, Condition, Meta, Namespace, Node, Object, PersistentVolumeClaim, PodSpec, Quantity,
     RelatedObject, StorageClass, TemplateBody,
 };
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::{ChangeSet, validate};
 use crate::account::Omission;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use belay_input::parsing::UnreadFile;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::validate;
 use crate::Manifests;

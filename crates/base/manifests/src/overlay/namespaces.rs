@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_input::{Cause, Cluster};
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use belay_objects::{Kind, RelatedKind};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use crate::limits::MAX_LISTED;
 use crate::manifest_object::ManifestId;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use belay_plan::{NewNodeReport, Step};
 use belay_scheduler::{Amounts, NodePicture};
 

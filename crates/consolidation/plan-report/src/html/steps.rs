@@ -1,6 +1,6 @@
 //! The before and after view of each step: removed nodes, new nodes, destination nodes and pod moves.
 
-use belay_kube_rules::wording::{and_more, list_at_most};
+use belay_messages::wording::{and_more, list_at_most};
 use belay_plan as plan;
 
 use super::bar::Bar;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_kube_rules::wording::plural;
+use belay_messages::wording::plural;
 use belay_objects::Quantity;
 use belay_plan::{PlanVerdict, Savings};
 use belay_scheduler::{Amounts, NodePicture};

@@ -1,5 +1,5 @@
 use belay_objects::Quantity;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use proptest::prelude::*;
 
 use super::*;

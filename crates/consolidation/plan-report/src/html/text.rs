@@ -3,13 +3,13 @@
 use std::fmt::{self, Write};
 
 use askama::filters::Escaper;
-use belay_kube_rules::wording::plural;
+use belay_messages::wording::plural;
 use belay_objects::Quantity;
 use belay_scheduler::Amounts;
 
-use crate::page::is_invisible;
+use belay_terminal::page::is_invisible;
 
-pub(super) use crate::words::number;
+pub(super) use belay_terminal::words::number;
 
 /// Escapes the values in the templates (see `askama.toml`), in elements and in quoted attributes. Invisible characters
 /// and those that change the text direction are shown as escape sequences.

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use belay_plan::{NodeVerdict, Reason};
+use belay_plan::NodeVerdict;
+use belay_messages::Reason;
 use belay_scheduler::NodePicture;
 
 use super::bar::Bar;

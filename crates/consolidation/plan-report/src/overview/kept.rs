@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use belay_plan::{NodeVerdict, PlanVerdict, Reason, Savings};
+use belay_plan::{NodeVerdict, PlanVerdict, Savings};
+use belay_messages::Reason;
 
 use super::{Finding, Outlook};
-use crate::words::{grouped, number};
+use belay_terminal::words::{grouped, number};
 
 /// Groups kept nodes by reason, the most common reason first.
 pub(crate) fn by_reason<'a>(

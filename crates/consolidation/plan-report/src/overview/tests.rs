@@ -1,4 +1,5 @@
-use belay_plan::{HourlyPrice, Warning};
+use belay_plan::HourlyPrice;
+use belay_messages::Warning;
 
 use super::*;
 use crate::sample::Sample;

@@ -1,7 +1,8 @@
-use belay_plan::{CommandReport, HourlyPrice, Plan, PlanVerdict, Reason, WarningReason};
+use belay_plan::{CommandReport, HourlyPrice, Plan, PlanVerdict};
+use belay_messages::{Reason, WarningReason};
 
 use super::*;
-use crate::page::TEXT_WIDTH;
+use belay_terminal::page::TEXT_WIDTH;
 use crate::sample::Sample;
 
 fn execution(page: &mut Page) {

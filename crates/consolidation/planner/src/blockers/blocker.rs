@@ -3,7 +3,7 @@
 use std::fmt;
 
 use belay_objects::{Setting, SettingStyle};
-use belay_plan::Reason;
+use belay_messages::Reason;
 use jiff::Timestamp;
 
 /// Something that prevents or delays the removal of a node.

@@ -7,7 +7,7 @@ mod price;
 
 pub(crate) use caveats::unmatched_options;
 
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 use belay_objects::{KarpenterFailures, Kind};
 use belay_plan::LaneReport;
 use belay_scheduler::assessment::{Answer, assess};

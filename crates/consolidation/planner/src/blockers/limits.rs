@@ -1,6 +1,6 @@
 //! Describes the disruption budgets and minimum sizes that limit removals.
 
-use belay_plan::Reason;
+use belay_messages::Reason;
 use belay_scheduler::model::Cluster;
 
 use super::blocker::{Blocker, BlockingObject};

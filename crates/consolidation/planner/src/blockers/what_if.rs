@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_plan::Reason;
+use belay_messages::Reason;
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::new_node::price::replace_with_gate;
 use belay_scheduler::scheduler::Simulator;

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use belay_objects::Options;
-use belay_plan::{Move, PlanOptions, Search};
+use belay_plan::{Move, PlanOptions};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::builder::{Builder, Projection};
 use belay_scheduler::model::Cluster;
 use jiff::Timestamp;

@@ -2,7 +2,8 @@
 //!
 //! A node that receives pods with devices in one round takes no more such pods in later rounds.
 
-use belay_plan::{MinSavings, PlanOptions, Search};
+use belay_plan::{MinSavings, PlanOptions};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::node_set::NodeSet;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};

@@ -8,7 +8,8 @@
 
 use std::borrow::Cow;
 
-use belay_plan::{MinSavings, PlanOptions, Search, Step};
+use belay_plan::{MinSavings, PlanOptions, Step};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::builder::{Changes, Projection};
 use belay_scheduler::model::groups::MinSize;
 use belay_scheduler::model::{Cluster, PoolKind};

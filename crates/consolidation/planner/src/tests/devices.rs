@@ -1,6 +1,8 @@
 //! Plans for pods with ResourceClaims.
 
-use belay_plan::{Plan, PlanOptions, Reason, Search};
+use belay_plan::{Plan, PlanOptions};
+use belay_messages::Reason;
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::Scene;
 use belay_scheduler::testing::devices::{gpus, own, request, selecting, shared, spec};
 use serde_json::json;
@@ -172,7 +174,7 @@ fn selector_error_on_non_destination_node_blocks_move() {
         )],
     );
     let options = PlanOptions {
-        destinations: belay_plan::Destinations::NodePool,
+        destinations: belay_scheduler::scheduler::Destinations::NodePool,
         ..PlanOptions::default()
     };
     let other = scene.group_node("c", "other", &json!({})).gpus("c", 1);

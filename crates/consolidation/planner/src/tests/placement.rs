@@ -1,6 +1,7 @@
 //! Pod placement: easily missed kube-scheduler rules, and nodes that are being removed.
 
-use belay_plan::{Coverage, Destinations, LaneResult, ZoneBudget};
+use belay_plan::{Coverage, LaneResult, ZoneBudget};
+use belay_scheduler::scheduler::Destinations;
 
 use super::execute::{executing, with_execute_budget};
 use super::*;

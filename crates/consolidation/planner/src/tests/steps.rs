@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use belay_objects::Requirement;
-use belay_plan::{MinSavings, PlanOptions, Search};
+use belay_plan::{MinSavings, PlanOptions};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::devices::{request, spec};
 use belay_scheduler::testing::{NOW, Scene, now, object_of};
 use serde_json::{Value, json};

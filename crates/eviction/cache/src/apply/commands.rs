@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_holds::consolidation::{Action, added_do_not_disrupt};
+use belay_execute_steps::{Action, added_do_not_disrupt};
 use belay_holds::view::ObjectRef;
 use belay_kube_rules::annotations::REPLACEMENT_FINISHED;
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;

@@ -8,11 +8,8 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_holds::cost::cluster::{
-    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, NamespacedName, ReconcileOutcome,
-    ReconcileProgress,
-};
-use belay_holds::cost::{NodeFacts, SetKind};
+use belay_cost_ranking::cluster::{Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, NamespacedName, ReconcileOutcome, ReconcileProgress};
+use belay_cost_ranking::{NodeFacts, SetKind};
 use jiff::Timestamp;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;

@@ -30,7 +30,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
-use belay_holds::busy::Rule;
+use belay_busy_rules::Rule;
 use belay_holds::node_removal::NodeRemoval;
 use belay_holds::policy::PolicyView;
 use belay_holds::view::hold::HoldView;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use belay_holds::consolidation::SteeredWorkloads;
+use belay_execute_steps::SteeredWorkloads;
 use kube::Api;
 use kube::runtime::watcher;
 

@@ -211,7 +211,7 @@ fn admission_policy_lists_exactly_the_keys_that_belay_writes_on_pods() {
     let lease = set_do_not_disrupt(&pod(&json!({DO_NOT_DISRUPT: "false"})), Some(1));
     let keys = marks
         .chain(lease.keys.into_keys())
-        .chain(belay_holds::busy::hints::keys())
+        .chain(belay_busy_rules::hints::keys())
         .chain([Key::annotation(belay_holds::ownership::MANAGED_ANNOTATION)]);
     let written: std::collections::BTreeSet<String> = keys
         .map(|key| match key {

@@ -1,7 +1,7 @@
 //! Live reads of a StatefulSet's pods. The cache may not show an eviction that was just allowed.
 
-use belay_holds::busy::members::{Condition, Members};
-use belay_holds::busy::{BusyPod, Owner};
+use belay_busy_rules::members::{Condition, Members};
+use belay_busy_rules::{BusyPod, Owner};
 use futures::future::try_join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ListParams;

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use belay_holds::consolidation::Reason;
+use belay_execute_steps::Reason;
 use jiff::Timestamp;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use belay_holds::busy::OwnerLookup;
-use belay_holds::cost::cluster::Cluster;
+use belay_busy_rules::OwnerLookup;
+use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::GroupKind;
 use belay_holds::view::surge::SURGE_ANNOTATION;
 use belay_resources::config::DefaultPolicy;

@@ -5,12 +5,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use belay_holds::busy::Rule;
-use belay_holds::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
-use belay_holds::cost::{
-    COST_ANNOTATION, Constraint, CostOwner, CostPod, KeepReason, NodeFacts, OPT_OUT, Readiness,
-    SetKind, SetView, SkipReason, opts_out,
-};
+use belay_busy_rules::Rule;
+use belay_cost_ranking::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
+use belay_holds::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
+use belay_cost_ranking::{Constraint, KeepReason, NodeFacts, OPT_OUT, SetKind, SetView, SkipReason, opts_out};
 use belay_holds::handover::live::LivePod;
 use belay_holds::hold::Rules;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};

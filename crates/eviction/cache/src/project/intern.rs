@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use belay_holds::cost::NodeFacts;
-use belay_holds::cost::cluster::{KnownPod, Labels};
+use belay_cost_ranking::NodeFacts;
+use belay_cost_ranking::cluster::{KnownPod, Labels};
 use belay_holds::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
 

@@ -1,6 +1,6 @@
 //! Projects the pods of StatefulSets to their availability.
 
-use belay_holds::busy::members::{Condition, Member, ordinal};
+use belay_busy_rules::members::{Condition, Member, ordinal};
 
 use super::{busy, condition, creation_time, deletion_start, node_name, text};
 use crate::watch::subset::PodSubset;

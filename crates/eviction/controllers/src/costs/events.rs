@@ -15,8 +15,8 @@
 //!   costs, so Belay resumed its updates. No action is needed.
 
 use belay_holds::action::{Event, Reference};
-use belay_holds::cost::cluster::{Cluster, MarkedPod, PauseChange, Scope};
-use belay_holds::cost::{Group, OPT_OUT, SetKind, SetView, SkipReason, Verdict};
+use belay_cost_ranking::cluster::{Cluster, MarkedPod, PauseChange, Scope};
+use belay_cost_ranking::{Group, OPT_OUT, SetKind, SetView, SkipReason, Verdict};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Controller;

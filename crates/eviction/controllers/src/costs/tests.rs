@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use arc_swap::ArcSwap;
 use belay_holds::action::Event;
-use belay_holds::cost::cluster::{Cluster, KnownSet};
-use belay_holds::cost::{COST_ANNOTATION as COST, Options, SetKind, SetView};
+use belay_cost_ranking::cluster::{Cluster, KnownSet};
+use belay_holds::view::cost::COST_ANNOTATION as COST;
+use belay_cost_ranking::{Options, SetKind, SetView};
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use belay_cache::apply::ApplyError;
 use belay_cache::live::commands::{live_node, live_pods, live_pool, node_view};
-use belay_holds::consolidation::{NodeView, ValidationRequest};
+use belay_execute_steps::{NodeView, ValidationRequest};
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_objects::{NodePool, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use belay_cache::clock::Clock;
-use belay_holds::consolidation::{Execution, NewCommand, Pacing, PoolRotation, Replacement};
+use belay_execute_steps::{Execution, NewCommand, Pacing, PoolRotation, Replacement};
 use belay_objects::Object;
 use belay_plan::PlanOptions;
 use belay_planner::{

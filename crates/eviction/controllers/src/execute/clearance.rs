@@ -6,9 +6,7 @@ mod evaluation;
 use belay_cache::apply::ApplyError;
 use belay_cache::clock::Clock;
 use belay_cache::live::commands::unscheduled_pods;
-use belay_holds::consolidation::{
-    Clearance, Execution, ObservedState, PodView, Reason, Step, Withdrawal,
-};
+use belay_execute_steps::{Clearance, Execution, ObservedState, PodView, Reason, Step, Withdrawal};
 use belay_kube_rules::labels::is_ignored;
 use belay_objects::Kind;
 use belay_plan::PlanOptions;

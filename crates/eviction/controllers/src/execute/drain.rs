@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use belay_cache::clock::Clock;
-use belay_holds::consolidation::{Action, Drain, Execution, PodView};
+use belay_execute_steps::{Action, Drain, Execution, PodView};
 use belay_objects::Kind;
 use belay_plan::PlanOptions;
 use jiff::Timestamp;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use belay_cache::apply::ApplyError;
 use belay_cache::live::commands::pod_view;
 use belay_cache::live::recreation::{ReplacementInputs, desired_pods, replacement_inputs};
-use belay_holds::consolidation::{Evicted, Execution, PodView, Shortfall};
+use belay_execute_steps::{Evicted, Execution, PodView, Shortfall};
 use belay_kube_rules::PodPhase;
 use belay_objects::{Object, Workload};
 use belay_scheduler::Builder;

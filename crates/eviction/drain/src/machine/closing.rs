@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
 use belay_holds::view::STALL_WAIT;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 
 use super::context::Context;

@@ -2,7 +2,7 @@
 
 use belay_forecast::{NodeSelection, Progress, Severity};
 use belay_forecast_input::drain_plan::DrainQuery;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 
 use super::context::Context;

@@ -7,7 +7,7 @@ use belay_forecast::{
 };
 use belay_forecast_input::drain_plan::{DrainPlan, DrainQuery};
 use belay_holds::order::recheck::{Acceptance, Concern, Reaction};
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use belay_forecast::Estimate;
 use belay_forecast::NodeSelection;
 use belay_forecast_input::drain_plan::DrainQuery;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::Timestamp;
 
 use super::context::Context;

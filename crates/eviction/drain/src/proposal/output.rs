@@ -6,9 +6,9 @@ use belay_forecast::{
     Course, Finding, FindingReason, Forecast, PlannedHandover, Severity, WorkloadId, duration,
 };
 use belay_forecast_input::drain_plan::DrainPlan;
-use belay_kube_rules::wording::{counted, list_at_most};
-use belay_plan_report::forecast::write_for_drain;
-use belay_plan_report::page::{HumanReadable, Page, Row};
+use belay_messages::wording::{counted, list_at_most};
+use belay_forecast_report::write_for_drain;
+use belay_terminal::page::{HumanReadable, Page, Row};
 use serde_json::json;
 
 use super::{Mode, Proposal, awaits_pods};

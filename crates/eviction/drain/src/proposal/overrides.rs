@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use belay_forecast::{Finding, FindingReason, NodeSelection, Severity, WorkloadId};
 use belay_forecast_input::drain_plan::{DrainPlan, DrainQuery};
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 
 use super::Proposal;
 use crate::consent::{self, AcceptFlags};

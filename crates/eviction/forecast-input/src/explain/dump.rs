@@ -9,7 +9,7 @@ use belay_cache::settings::Settings;
 use belay_cache::watch::Sink as _;
 use belay_cache::watch::subset::{self, PodSubset};
 use belay_cache::{populate, project};
-use belay_holds::cost;
+
 use belay_holds::view::{GroupKind, ScalerKind};
 use belay_input::Cluster;
 use belay_objects::{Kind, Meta, Object, Pod, PodTargets, RelatedKind, ResourceQuota, Workload};
@@ -184,7 +184,7 @@ impl Dump {
         let costs = &self.config.deletion_cost;
         let related = &self.cluster.related;
         let now = self.now;
-        let mut cluster = cost::cluster::Cluster::new(costs.options(), costs.initial_pause());
+        let mut cluster = belay_cost_ranking::cluster::Cluster::new(costs.options(), costs.initial_pause());
 
         for set in related.workloads(RelatedKind::ReplicaSet) {
             cluster.put_set(project::cost::set(&(&set).into()));

@@ -22,8 +22,8 @@ use belay_cache::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
     ReplicationControllerSubset,
 };
-use belay_holds::busy::{BusyPod, Rule};
-use belay_holds::cost::cluster::Cluster;
+use belay_busy_rules::{BusyPod, Rule};
+use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
 use belay_objects::{Kind, Namespace, Pod, PodTargets, RelatedKind, ResourceQuota};

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::*;
 use belay_cache::testing::{self, ApiServer, Reply};
 use belay_holds::probe::EVICTION_ENTRY;
-use belay_plan_report::page::{HumanReadable, Page};
+use belay_terminal::page::{HumanReadable, Page};
 
 const WEB: Selection<'_> = Selection {
     namespace: Some("ci"),

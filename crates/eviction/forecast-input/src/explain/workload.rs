@@ -15,7 +15,7 @@ use belay_holds::removers::{PodFacts, budget_denial};
 use belay_holds::view::WorkloadKind;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{AutoscalerView, DeploymentView, Strategy};
-use belay_plan_report::page::{HumanReadable, Page, Row};
+use belay_terminal::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;

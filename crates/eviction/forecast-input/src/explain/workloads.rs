@@ -6,7 +6,7 @@ use belay_cache::cache::index::{Policy, SelectedWorkload};
 use belay_holds::policy::Source;
 use belay_holds::view::hold::{HoldView, Outcome};
 use belay_holds::view::{DeploymentView, ObjectRef, Strategy};
-use belay_plan_report::page::{HumanReadable, Page, Row, Tone};
+use belay_terminal::page::{HumanReadable, Page, Row, Tone};
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_objects::{Meta, Object, PodDisruptionBudget};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 /// The names of the objects that have each defect.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use belay_forecast::EvictionClient;
 use belay_holds::evictors::{self, Evictor, User};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 /// Returns the known client that an entry of `ignoreEvictors` specifies.
 fn recognize(entry: &str) -> Option<&'static Evictor> {

@@ -10,7 +10,7 @@ use belay_input::parsing::read_text;
 use belay_input::{Cluster, RelatedKind, Source};
 use belay_kube_rules::labels::{is_ignored, is_protected};
 use belay_objects::{LabelSelector, Meta, Present, Webhook};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_resources::config::{Config, ConfigError, Schemas};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use belay_cache::project;
 use belay_cache::watch::Sink as _;
 use belay_cache::watch::subset::PodSubset;
 use belay_forecast::Facts;
-use belay_holds::drain::Moment;
+use belay_kube_rules::Moment;
 use belay_holds::eviction::BusyRuleResult;
 use belay_holds::hold::Request;
 use belay_holds::order::LastPod;

@@ -2,7 +2,7 @@
 
 use belay_forecast::{Workload, WorkloadKind};
 use belay_input::{InputInfo, Related, RelatedKind};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::installation::Installation;
 

@@ -11,7 +11,7 @@ use belay_kube_rules::managers::{Manager, ManagerKind};
 use belay_objects::{
     Meta, Pod, PodDisruptionBudget, PodTargets, ReplicaSetOwners, ServiceRef, WorkloadRef,
 };
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use foldhash::{HashMap, HashSet};
 use kube::core::{Selector, SelectorExt as _};
 

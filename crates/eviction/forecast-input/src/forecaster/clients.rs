@@ -6,7 +6,7 @@ use belay_forecast::{
 use belay_input::Cluster;
 use belay_kube_rules::labels::EKS_COMPUTE_TYPE;
 use belay_objects::Kind;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::Builder;
 use jiff::Timestamp;
 

@@ -2,7 +2,7 @@
 
 use belay_kube_rules::managers::ManagerKind;
 use belay_kube_rules::operators::Operator;
-use belay_plan::Reason;
+use belay_messages::Reason;
 use belay_scheduler::drain::Obstacle;
 
 use super::{comment, new_nodes_hint, risk_of_second_replica};

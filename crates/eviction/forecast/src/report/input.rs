@@ -34,7 +34,7 @@ pub struct InputSummary {
     /// The warning that the reader needs before any finding, for example that the nodes identify another eviction client.
     /// It is also one of the forecast's warnings.
     #[serde(skip)]
-    pub premise: Option<belay_plan::Warning>,
+    pub premise: Option<belay_messages::Warning>,
 }
 
 /// A workload whose status reports more available pods than a dump has.

@@ -1,7 +1,7 @@
 //! Warns if the drains leave an application of several StatefulSets without a ready pod.
 
-use belay_kube_rules::wording::list_at_most;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::list_at_most;
+use belay_messages::{Warning, WarningReason};
 
 use super::Run;
 

@@ -2,7 +2,7 @@
 //!
 //! The members are the static pods `etcd` and `kube-apiserver`, and the nodes whose labels show these roles.
 
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use belay_scheduler::drain::NodeIndex;
 
 use super::Run;

@@ -2,7 +2,7 @@
 //! ([`belay_holds::handover::do_not_disrupt`]).
 
 use belay_holds::handover::do_not_disrupt::MIN_KARPENTER_MINOR;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
 use super::Run;

@@ -2,7 +2,7 @@
 //!
 //! The length of each wait is the webhook's [`Condition::longest_wait`].
 
-use belay_holds::busy::members::Condition;
+use belay_busy_rules::members::Condition;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 use jiff::SignedDuration;
 

@@ -1,4 +1,4 @@
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 
 use super::{Cluster, ORDERED, PARALLEL, reasons, rows};
 use crate::FindingReason::{

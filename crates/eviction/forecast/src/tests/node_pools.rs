@@ -1,4 +1,4 @@
-use belay_plan::WarningReason::{NotYet, PartialInput};
+use belay_messages::WarningReason::{NotYet, PartialInput};
 use serde_json::{Value, json};
 
 use super::{CREATED, Cluster, client, reasons};

@@ -1,7 +1,7 @@
 use jiff::Timestamp;
 
 use super::*;
-use crate::busy::eviction::Decision;
+use crate::eviction::busy::Decision;
 
 fn held(reason: &'static str) -> Held {
     let (victim, awaited, message) = (String::new(), String::new(), String::new());

@@ -4,7 +4,7 @@
 //! fields, and removing the wrong pod would undo a handover. The workload's pods are therefore read before a
 //! scale-down.
 
-use crate::cost::CostPod;
+use crate::view::cost::CostPod;
 use crate::ownership::Record;
 
 /// A pod of the workload, from a live read.
@@ -12,7 +12,7 @@ use crate::ownership::Record;
 pub struct LivePod {
     /// The fields that determine the scale-down order.
     pub pod: CostPod,
-    /// The current value of the [`crate::cost::COST_ANNOTATION`] annotation.
+    /// The current value of the [`crate::view::cost::COST_ANNOTATION`] annotation.
     pub value: Option<Box<str>>,
     /// The record of the values that Belay wrote on the pod.
     pub record: Record,

@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{OLD, START, VICTIM, after, hold};
+use crate::testing::{OLD, VICTIM, hold};
+use belay_testing::{START, after};
 
 #[test]
 fn hold_is_archived_after_an_hour_unless_it_expires_first_or_its_pod_exists() {

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Facts, Request, Rules, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
-use crate::drain::Moment;
+use belay_kube_rules::Moment;
 use crate::handover::default_policy;
 use crate::policy::{self, BudgetEffect, Protection};
 use crate::view::{PodPhase, PodView};

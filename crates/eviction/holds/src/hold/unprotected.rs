@@ -17,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Facts, Request, Rules, decide};
 use crate::action::{Event, Reference};
 use crate::answer::{Allowed, Answer};
-use crate::drain::Moment;
+use belay_kube_rules::Moment;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
 

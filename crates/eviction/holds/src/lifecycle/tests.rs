@@ -9,7 +9,8 @@ use super::{EvictionView, ResponderStatus, State, has_begun, respond, withdrawn}
 use crate::action::Action;
 use crate::answer::{Allowed, Answer, Held};
 use crate::policy::Unsupported;
-use crate::testing::{OLD, START, Scene, VICTIM, after, hold};
+use crate::testing::{OLD, Scene, VICTIM, hold};
+use belay_testing::{START, after};
 use crate::view::ObjectRef;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::surge::SurgeRecord;

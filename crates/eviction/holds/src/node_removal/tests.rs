@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::{START, after};
+use belay_testing::{START, after};
 
 fn node(unschedulable: bool, taints: &[&str], conditions: &[&str]) -> NodeView {
     let boxed = |words: &[&str]| words.iter().map(|word| (*word).into()).collect();

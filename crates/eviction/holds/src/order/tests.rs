@@ -2,7 +2,8 @@ mod drains;
 mod webhook;
 
 use super::*;
-use crate::testing::{OLD, after, pod};
+use crate::testing::{OLD, pod};
+use belay_testing::after;
 use crate::view::{PodPhase, PodView};
 
 const RULES: PodRules = PodRules {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{after, runner};
+use belay_testing::{after, runner};
 
 fn key() -> Key {
     Key::annotation("example.com/hint")

@@ -1,8 +1,9 @@
 use jiff::SignedDuration;
 
 use super::*;
-use crate::busy::eviction::{Decision as BusyDecision, PassReason};
-use crate::testing::{OLD, START, Scene, VICTIM, after, cordoned_long_ago, pod};
+use crate::eviction::busy::{Decision as BusyDecision, PassReason};
+use crate::testing::{OLD, Scene, VICTIM, cordoned_long_ago, pod};
+use belay_testing::{START, after};
 use crate::view::hold::Phase;
 
 const REQUEST: Request<'static> = Request {

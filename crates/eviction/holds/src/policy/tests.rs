@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{START, deployment};
+use belay_testing::START;
+use crate::testing::deployment;
 use crate::view::surge::{self, SurgeRecord};
 use crate::view::{IntOrPercent, ObjectRef, ScalerKind, Strategy, WorkloadKind};
 

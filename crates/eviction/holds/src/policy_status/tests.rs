@@ -222,7 +222,7 @@ fn scale_policy_status_describes_the_surge() {
             surge: 1,
             awaited: Vec::new(),
             released: Vec::new(),
-            since: crate::testing::START,
+            since: belay_testing::START,
             renewed: false,
             revision: None,
         }),

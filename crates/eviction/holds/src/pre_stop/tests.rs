@@ -1,7 +1,8 @@
 use json_patch::PatchOperation;
 
 use super::*;
-use crate::testing::{Scene, after};
+use crate::testing::Scene;
+use belay_testing::after;
 use crate::view::{IntOrPercent, Startup};
 
 fn server() -> Value {

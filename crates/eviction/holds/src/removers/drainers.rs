@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use super::facts::{LocalVolumeKind, PodFacts};
 use super::prediction::{Draft, Verdict};
-use crate::busy::hints::BUSY_LABEL;
+use belay_kube_rules::labels::BUSY_LABEL;
 use crate::evictors::Evictor;
 
 /// Predicts a drain from the client's rules.

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::cluster_autoscaler;
 use super::facts::PodFacts;
-use crate::cost::PodHold;
+use crate::view::cost::PodHold;
 
 /// The reason why a pod blocks the removal of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

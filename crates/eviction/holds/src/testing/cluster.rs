@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use jiff::Timestamp;
 
-use crate::cost::{CostOwner, CostPod, Readiness};
+use crate::view::cost::{CostOwner, CostPod, Readiness};
 use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::Record;

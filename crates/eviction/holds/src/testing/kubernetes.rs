@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::after;
+use belay_testing::after;
 use super::cluster::{Api, Pod, ReplicaSet};
-use crate::cost::{CostPod, removal};
+use crate::view::cost::CostPod;
+use crate::scale_down;
 use crate::node_affinity::{self, HandoverState};
 use crate::ownership::Record;
 use crate::view::{PodPhase, PodView, ReplicaSetView, Strategy};
@@ -78,7 +79,7 @@ impl Api {
 
             let live: Vec<CostPod> = active.iter().map(|at| self.pods[*at].live().pod).collect();
             let pods: Vec<&CostPod> = live.iter().collect();
-            let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now);
+            let order = scale_down::order(&pods, &[], |at| pods[at].cost_owner.effective(), now);
             surplus.extend(order.concat().into_iter().take(count).map(|at| active[at]));
         }
         surplus

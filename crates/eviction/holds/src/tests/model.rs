@@ -50,7 +50,7 @@ struct Config {
 /// The complete state of the simulation.
 struct World {
     config: Config,
-    /// True time, in seconds since [`crate::testing::START`].
+    /// True time, in seconds since [`belay_testing::START`].
     time: i64,
     /// Seconds that a newly created pod takes to become ready. `None` if it never does.
     startup: Option<i64>,

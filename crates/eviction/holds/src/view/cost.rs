@@ -8,7 +8,7 @@ use crate::ownership::{self, Holder, Key, Record};
 pub const COST_ANNOTATION: &str = belay_kube_rules::annotations::DELETION_COST;
 
 /// The maximum magnitude of a cost that Belay writes. At -2^27, Karpenter would treat a pod as free to disrupt. See
-/// [`crate::cost`].
+/// [`belay_cost_ranking`].
 pub const MAX_COST_MAGNITUDE: i32 = 1 << 20;
 
 /// The cost of a pod that a Scale handover holds. Among ready pods, it is deleted before any that has no cost or has a

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use belay_kube_rules::IntOrPercent;
 use belay_kube_rules::names::{is_label_key, is_label_value};
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use belay_objects::{Options, Preferences};
-use belay_plan::{Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget};
+use belay_plan::{Coverage, MinSavings, PlanOptions, ZoneBudget};
+use belay_scheduler::scheduler::{Destinations, Isolation, Search};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Map, Value};

@@ -8,8 +8,8 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_holds::cost::Options;
-use belay_holds::cost::view::MAX_RANKED_NODES;
+use belay_cost_ranking::Options;
+use belay_holds::view::cost::MAX_RANKED_NODES;
 use jiff::SignedDuration;
 use serde::Deserialize;
 

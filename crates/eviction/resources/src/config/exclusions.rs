@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use belay_plan::NamespaceExclusions;
 use serde::Deserialize;
 use serde_json::Value;

@@ -9,8 +9,8 @@ mod tests;
 use std::collections::HashSet;
 use std::fmt;
 
-use belay_holds::busy::Rule;
-use belay_holds::cost::pools;
+use belay_busy_rules::Rule;
+use belay_cost_ranking::pools;
 use belay_holds::view::GroupKind;
 use belay_kube_rules::names::{is_dns_label, is_dns_subdomain};
 
@@ -56,7 +56,7 @@ impl Config {
             ),
             (
                 "deletionCost.nodePools",
-                check_list(&self.deletion_cost.node_pools, pools::is_valid, POOL),
+                check_list(&self.deletion_cost.node_pools, belay_kube_rules::node_pool::is_pool_selector, POOL),
             ),
             (
                 "evictionHold.excludedNamespaces",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_holds::busy::expression::Schema;
+use belay_busy_rules::expression::Schema;
 use belay_holds::view::GroupKind;
 use serde_json::{Value, json};
 

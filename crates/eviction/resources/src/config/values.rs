@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Map, Value, json};
 use serde_saphyr::options::{DuplicateKeyPolicy, NonFiniteFloatPolicy};

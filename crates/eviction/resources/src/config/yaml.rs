@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use belay_kube_rules::wording::without_value;
+use belay_messages::wording::without_value;
 use serde::de::DeserializeOwned;
 use serde_path_to_error::{Deserializer, Track};
 use serde_saphyr::{Error, MessageFormatter, UserMessageFormatter};

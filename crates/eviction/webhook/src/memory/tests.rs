@@ -1,4 +1,5 @@
-use belay_holds::drain::{LocalHoldState, Moment};
+use belay_holds::drain::LocalHoldState;
+use belay_kube_rules::Moment;
 use jiff::Timestamp;
 
 use super::*;

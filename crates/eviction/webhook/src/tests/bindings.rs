@@ -5,8 +5,8 @@ mod cached;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use belay_holds::cost::COST_ANNOTATION as COST;
-use belay_holds::cost::cluster::Cluster;
+use belay_holds::view::cost::COST_ANNOTATION as COST;
+use belay_cost_ranking::cluster::Cluster;
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 use jiff::SignedDuration;
 use parking_lot::Mutex;
@@ -77,7 +77,7 @@ fn bind(name: &str, node: &str) -> Value {
 
 /// Returns a cluster with three nodes in three zones, the last of which must not be disrupted. It has the ReplicaSets
 /// `web`, `single` (one replica) and `level` (spread across zones).
-fn cluster(options: belay_holds::cost::Options) -> Cluster {
+fn cluster(options: belay_cost_ranking::Options) -> Cluster {
     let mut cluster = Cluster::new(options, SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();
     for (name, zone, do_not_disrupt) in [

@@ -143,7 +143,7 @@ async fn last_request_is_flushed_after_the_update_interval() {
     webhook.review(EVICTION_PATH, EVICTION).await;
     for (seconds, expects_update) in [(5, false), (60, true)] {
         let uptime = std::time::Duration::from_secs(seconds);
-        let later = belay_holds::drain::Moment {
+        let later = belay_kube_rules::Moment {
             wall: now.wall + uptime,
             uptime,
         };

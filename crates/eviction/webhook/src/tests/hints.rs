@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_holds::busy::hints;
+use belay_busy_rules::hints;
 use belay_holds::ownership::Record;
 use belay_holds::view::GroupKind;
 use proptest::prelude::*;

@@ -202,7 +202,7 @@ async fn binding_is_delayed_only_briefly_if_the_read_times_out() {
     );
     let plan: belay_resources::ConsolidationPlan =
         serde_json::from_value(plan("Evicting")).unwrap();
-    let steered = belay_holds::consolidation::SteeredWorkloads::new(&plan.status.executions());
+    let steered = belay_execute_steps::SteeredWorkloads::new(&plan.status.executions());
     let is_denied = |waited| {
         steered
             .denial_if_unread("shop", "db-2", Duration::from_secs(waited), Clock::wall())

@@ -17,7 +17,7 @@ use belay_objects::{
     Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources,
     RuntimeClass, SecurityPolicy,
 };
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::Builder;
 use replacements::Templates;

@@ -2,7 +2,7 @@
 
 use belay_kube_rules::managers::ManagerKind;
 use belay_kube_rules::operators::Operator;
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 use belay_objects::{IntOrText, PodDisruptionBudget};
 
 use crate::model::pod_budget::BudgetCause;

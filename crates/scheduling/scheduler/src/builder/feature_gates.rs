@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use belay_devices::Features;
 use belay_objects::{Device, DeviceAttribute, DeviceClaim, Options, ResourceSliceSpec};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::Builder;
 use crate::new_node::DeviceObjects;

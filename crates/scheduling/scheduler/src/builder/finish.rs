@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use belay_kube_rules::labels::HOSTNAME;
 use belay_objects::{Kind, Options};
-use belay_plan::Warning;
+use belay_messages::Warning;
 use jiff::Timestamp;
 
 use super::claims::DevicesBuilder;

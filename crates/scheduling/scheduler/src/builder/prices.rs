@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use belay_kube_rules::labels::CAPACITY_TYPE;
 use belay_objects::sizes::Size;
 use belay_objects::{InstanceType, Meta, Resources};
-use belay_plan::PriceSource;
+use crate::model::PriceSource;
 
 use super::source::NodeSource;
 use super::{Builder, node};

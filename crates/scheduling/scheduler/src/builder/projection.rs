@@ -8,7 +8,7 @@ use belay_kube_rules::eviction::{Controller, PodState};
 use belay_kube_rules::labels::{HOSTNAME, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_objects as objects;
 use belay_objects::{Meta, NodeClaim, Options, Quantity, Resources};
-use belay_plan::PriceSource;
+use crate::model::PriceSource;
 use jiff::Timestamp;
 
 use super::node::true_condition;

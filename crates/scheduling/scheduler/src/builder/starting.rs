@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use belay_kube_rules::labels::INSTANCE_TYPE;
 use belay_kube_rules::node_pool::KARPENTER;
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::{Meta, Node, Options, ResourceSlice, ResourceSliceSpec};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Builder;

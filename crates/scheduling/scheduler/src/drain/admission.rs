@@ -1,6 +1,6 @@
 //! Admits replacement pods, and tracks the ResourceQuotas that they and the pods that they replace use.
 
-use belay_plan::Reason;
+use belay_messages::Reason;
 use foldhash::{HashMap, HashSet};
 
 use super::index::PodIndex;

@@ -6,7 +6,7 @@ use belay_kube_rules::drainability::Drainability;
 use belay_kube_rules::eviction::PodState;
 use belay_kube_rules::taints::UNSCHEDULABLE;
 use belay_objects::{Object, Options, PodDisruptionBudget};
-use belay_plan::Warning;
+use belay_messages::Warning;
 use foldhash::fast::RandomState;
 use jiff::{SignedDuration, Timestamp};
 

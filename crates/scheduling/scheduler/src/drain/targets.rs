@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::{Node, Options};
 
 use super::selector;

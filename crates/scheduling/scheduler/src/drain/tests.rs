@@ -3,7 +3,7 @@
 mod budgets;
 mod placement;
 
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 use serde_json::{Value, json};
 
 use super::{DrainModel, DrainState, NodeIndex, NotFound, PodIndex, Targets};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_kube_rules::wording::{abbreviated_list, counted};
-use belay_plan::{Unread, Warning, WarningReason};
+use belay_messages::wording::{abbreviated_list, counted};
+use belay_messages::{Unread, Warning, WarningReason};
 
 use super::index::NodeIndex;
 use crate::assessment::has_deleted_nodes;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::{PodResult, Verdict};
 use crate::builder::Targets;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_kube_rules::labels::ZONE;
-use belay_plan::{Because, Reason};
+use belay_messages::{Because, Reason};
 
 use super::{
     FitReport, FreshNode, FreshNodes, PodFit, PodResult, ScheduledQueue, stalls, warnings,

@@ -1,7 +1,7 @@
 //! Detects pods whose devices cannot be checked, because a kind is missing from the input.
 
 use belay_objects::Kind;
-use belay_plan::{Because, Reason};
+use belay_messages::{Because, Reason};
 
 use super::PodResult;
 use crate::ids::PodId;

@@ -1,6 +1,6 @@
 //! The output of `belay fit`.
 
-use belay_plan::{Because, Unread, Warning};
+use belay_messages::{Because, Unread, Warning};
 use schemars::JsonSchema;
 use serde::Serialize;
 

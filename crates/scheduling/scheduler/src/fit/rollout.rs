@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use belay_objects::{
     FitQuery, Gate, ManifestChanges, NewPod, Object, Options, PodCondition, PodStatus,
 };
-use belay_plan::{Because, Reason, Warning, WarningReason};
+use belay_messages::{Because, Reason, Warning, WarningReason};
 use jiff::Timestamp;
 
 use super::spread::Spread;

@@ -1,8 +1,8 @@
 //! Selects the failures of other components that keep a pod Pending, even if it fits.
 
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 use belay_objects::AutoscalerGroup;
-use belay_plan::{Because, Reason};
+use belay_messages::{Because, Reason};
 
 use super::{PodResult, Verdict};
 use crate::builder::Stalls;

@@ -12,7 +12,7 @@ mod verdicts;
 mod volumes;
 
 use belay_objects::Pod;
-use belay_plan::Reason;
+use belay_messages::Reason;
 use serde_json::{Value, json};
 
 use super::*;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use belay_kube_rules::wording::with_omitted;
-use belay_plan::{Reason, Warning, WarningReason};
+use belay_messages::wording::with_omitted;
+use belay_messages::{Reason, Warning, WarningReason};
 
 use super::{PodResult, Verdict};
 use crate::builder::{Target, Targets, is_extended};

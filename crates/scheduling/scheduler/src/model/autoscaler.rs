@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use belay_kube_rules::annotations::SafeToEvict;
 use belay_kube_rules::drainability;
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use belay_objects::autoscaler_flags::UNREADABLE;
 use belay_objects::{AutoscalerGroup, KubernetesVersion};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ids::NodeId;

@@ -7,7 +7,7 @@ use belay_devices::{
     Allocation, AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage,
 };
 use belay_objects as objects;
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::expression::Expression;
 use super::shape::NodeTerm;

@@ -1,6 +1,6 @@
 //! A node in the cluster model.
 
-use belay_plan::PriceSource;
+use crate::model::PriceSource;
 use jiff::{SignedDuration, Timestamp};
 
 use super::expression::{Labels, value_of};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use belay_devices::{Allocation, Usage};
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::daemons::Daemon;
 use super::machine::Machine;

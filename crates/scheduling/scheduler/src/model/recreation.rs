@@ -1,7 +1,7 @@
 //! Decides whether an evicted pod returns. `plan`, `Execute`, `forecast` and `explain` all match on the answer.
 
 use belay_kube_rules::eviction::{Controller, PodState};
-use belay_plan::Reason;
+use belay_messages::Reason;
 
 /// What follows the eviction of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use belay_objects::{
     DeviceClass, DeviceTaintRule, InstanceType, ResourceClaim, ResourceClaimTemplate, ResourceSlice,
 };
-use belay_plan::ReasonDetail;
+use belay_messages::ReasonDetail;
 
 use crate::model::overhead::DaemonOverhead;
 use crate::model::saved_nodes::SavedRows;

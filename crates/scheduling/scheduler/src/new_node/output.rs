@@ -1,7 +1,7 @@
 //! Output shared by `template` and `fit`: names of new nodes, allocated devices and unpredictable results.
 
 use belay_devices::Allocation;
-use belay_plan::Reason;
+use belay_messages::Reason;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use belay_devices::Usage;
 use belay_objects::{InstanceType, ResourceSliceSpec};
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::input::{DaemonPod, PredictorInput};
 use super::published::PublishedDevices;

@@ -2,7 +2,7 @@
 
 use belay_devices::{AllocationError, ClaimError, ClaimSpecId, DeviceId};
 use belay_objects::Kind;
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use crate::model::claims::{Devices, PodClaims, SelectedDevices, Unallocated};
 use crate::model::machine::{Machine, Origin, reference_pool_name};

@@ -1,7 +1,7 @@
 //! The number of nodes that a budget allows to be disrupted.
 
 use belay_kube_rules::IntOrPercent;
-use belay_kube_rules::wording::abbreviated_list;
+use belay_messages::wording::abbreviated_list;
 use jiff::Timestamp;
 
 use crate::ids::{NodeId, PoolId};

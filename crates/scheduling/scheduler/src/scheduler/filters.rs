@@ -24,7 +24,7 @@ mod taints;
 mod topology;
 mod volumes;
 
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::level::Level;
 use super::rules::Rules;

@@ -1,6 +1,7 @@
 //! Restrictions on placement that a caller adds to the rules of the scheduler.
 
-use belay_plan::{Destinations, Isolation, PlanOptions, Search};
+use crate::scheduler::{Destinations, Isolation, Search};
+use belay_plan::PlanOptions;
 
 /// Restricts where a simulation places the pods of removed nodes.
 #[derive(Clone, Copy, Debug)]

@@ -27,7 +27,7 @@ mod warnings;
 
 use std::collections::HashMap;
 
-use belay_plan::{Because, Reason, ReasonDetail, Warning};
+use belay_messages::{Because, Reason, ReasonDetail, Warning};
 
 use super::filters::{self, Cycle, DeviceSearch};
 use super::level::Level;

@@ -1,6 +1,6 @@
 //! The choices in which kube-scheduler, the autoscalers and Belay's own search differ.
 
-use belay_plan::Search;
+use crate::scheduler::Search;
 
 use super::limits::PlacementLimits;
 use crate::model::Cluster;

@@ -13,7 +13,8 @@ mod replacement;
 
 use std::collections::{HashMap, VecDeque};
 
-use belay_plan::{Destinations, Isolation, ReasonDetail, Search};
+use crate::scheduler::{Destinations, Isolation, Search};
+use belay_messages::ReasonDetail;
 
 use super::filters::{Cycle, Filter, SelectorFailed, may_fit_later};
 use super::level::Level;

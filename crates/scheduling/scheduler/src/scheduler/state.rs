@@ -19,7 +19,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
-use belay_plan::ReasonDetail;
+use belay_messages::ReasonDetail;
 
 use super::level::LevelCache;
 use super::rules::Rules;

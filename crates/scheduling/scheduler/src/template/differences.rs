@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_kube_rules::labels::{HOSTNAME, INSTANCE_TYPE};
-use belay_kube_rules::wording::{and_more, list_at_most};
+use belay_messages::wording::{and_more, list_at_most};
 use belay_objects::quantity::humanize;
 use belay_objects::{Device, DeviceAttribute};
 

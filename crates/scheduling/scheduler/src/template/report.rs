@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_plan::{Reason, Unread, Warning};
+use belay_messages::{Reason, Unread, Warning};
 use schemars::JsonSchema;
 use serde::Serialize;
 

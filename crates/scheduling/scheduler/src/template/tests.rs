@@ -1,7 +1,7 @@
 mod devices;
 mod new_nodes;
 
-use belay_plan::Reason;
+use belay_messages::Reason;
 use serde_json::{Value, json};
 
 use super::*;

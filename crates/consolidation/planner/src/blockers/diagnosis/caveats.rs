@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_kube_rules::labels::{INSTANCE_TYPE, ZONE};
-use belay_kube_rules::wording::{abbreviated_list, counted};
+use belay_messages::wording::{abbreviated_list, counted};
 use belay_objects::{KubernetesVersion, Setting};
 use belay_plan::{PlanOptions, ZoneBudget};
 use belay_scheduler::model::{Cluster, Node, provider_labels};

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use belay_kube_rules::wording::{MAX_SHOWN, abbreviated_list, counted};
+use belay_messages::wording::{MAX_SHOWN, abbreviated_list, counted};
 use belay_plan::{LaneReport, LaneResult, Obstacle};
 
 use super::price::hourly_price_suffix;

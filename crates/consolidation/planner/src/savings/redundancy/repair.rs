@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use belay_plan::{Destinations, Isolation, PlanOptions};
+use belay_scheduler::scheduler::{Destinations, Isolation};
+use belay_plan::PlanOptions;
 use belay_scheduler::ids::{GroupId, NodeId, PodId};
 use belay_scheduler::model::topology::Rules;
 use belay_scheduler::model::{Cluster, Resource};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_kube_rules::eviction::Controller;
 use belay_kube_rules::quorum;
-use belay_kube_rules::wording::{abbreviated_list, counted, plural};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::{abbreviated_list, counted, plural};
+use belay_messages::{Warning, WarningReason};
 use belay_scheduler::ids::{NodeId, PodId};
 use belay_scheduler::model::{Cluster, Node, PoolKind};
 

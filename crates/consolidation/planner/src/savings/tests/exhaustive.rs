@@ -1,7 +1,8 @@
 //! Compares the target with the optimum that an exhaustive search finds in small clusters.
 
 use belay_objects::Quantity;
-use belay_plan::{HourlyPrice, PlanOptions, Search};
+use belay_plan::{HourlyPrice, PlanOptions};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::Scene;
 use proptest::prelude::*;
 use serde_json::json;

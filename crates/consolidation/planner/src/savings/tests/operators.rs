@@ -1,7 +1,7 @@
 //! Pods and PodDisruptionBudgets that an operator manages.
 
 use belay_kube_rules::operators::Operator;
-use belay_plan::{Reason, WarningReason};
+use belay_messages::{Reason, WarningReason};
 use serde_json::{Value, json};
 
 use super::{assert_contains, pool, run, warning};

@@ -11,10 +11,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_holds::busy::reconcile::NodeDrain;
-use belay_holds::busy::{
-    BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs, evaluate_state,
-};
+use belay_busy_rules::reconcile::NodeDrain;
+use belay_busy_rules::{BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs, evaluate_state};
 use belay_holds::view::hold::{HoldReason, HoldView, hold_name};
 use belay_holds::view::{GroupKind, PodView};
 use jiff::Timestamp;
@@ -335,7 +333,7 @@ pub struct GovernedPod<'a> {
 
 impl GovernedPod<'_> {
     fn is_busy_or_starting(&self, now: Timestamp) -> bool {
-        use belay_holds::busy::State::{Busy, Starting};
+        use belay_busy_rules::State::{Busy, Starting};
 
         matches!(
             evaluate_state(self.rule, &self.inputs, now).state,

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use belay_holds::busy::BusyPod;
-use belay_holds::busy::reconcile::NodeDrain;
+use belay_busy_rules::BusyPod;
+use belay_busy_rules::reconcile::NodeDrain;
 use belay_holds::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_holds::view::{NodeView, PodView};
 use belay_kube_rules::taints::{NOT_READY, REMOVING};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_holds::busy::Rule;
+use belay_busy_rules::Rule;
 use belay_holds::handover::Workload;
 use belay_holds::handover::last_pod;
 use belay_holds::hold::Facts;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_holds::cost::COST_ANNOTATION;
+use belay_holds::view::cost::COST_ANNOTATION;
 use jiff::SignedDuration;
 use parking_lot::Mutex;
 

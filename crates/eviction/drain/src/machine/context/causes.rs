@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use belay_kube_rules::wording::counted;
+use belay_messages::wording::counted;
 
 use super::Context;
 use crate::event::WaitMessage;

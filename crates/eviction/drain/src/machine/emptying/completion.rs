@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use belay_holds::view::{MAX_PENDING, STALL_WAIT};
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
 

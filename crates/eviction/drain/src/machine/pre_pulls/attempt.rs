@@ -2,7 +2,7 @@
 
 use belay_forecast::PlannedPrePull;
 use belay_holds::view::STALL_WAIT;
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::{SignedDuration, Timestamp};
 
 use super::own_pod::{self, OwnPod, PodState};

@@ -2,7 +2,7 @@
 
 mod trial;
 
-use belay_kube_rules::wording::list_at_most;
+use belay_messages::wording::list_at_most;
 use jiff::{SignedDuration, Timestamp};
 
 use self::trial::{Trial, TrialState};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use belay_holds::cost::COST_ANNOTATION as COST;
+use belay_holds::view::cost::COST_ANNOTATION as COST;
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Pods that belong together: StatefulSets with one Service, replicas, and the pods that the cluster needs.
 
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 
 use super::{overlaps, pin_all, run, upgrade};
 use crate::tests::{Cluster, DETACH, PARALLEL, client, strings};

@@ -1,5 +1,6 @@
 use crate::policy::Mode;
-use crate::testing::{Scene, after};
+use crate::testing::Scene;
+use belay_testing::after;
 use crate::view::{Starting, Startup};
 
 fn back_off(scene: &mut Scene, name: &str) {

@@ -1,6 +1,7 @@
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
-use crate::testing::{KARPENTER_USER, OLD, Scene, after, cordoned_long_ago, hold};
+use crate::testing::{KARPENTER_USER, OLD, Scene, cordoned_long_ago, hold};
+use belay_testing::after;
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 

@@ -1,7 +1,8 @@
 use super::*;
 use crate::handover::plan::Outlook;
 use crate::policy::{Consent, Mode};
-use crate::testing::{OLD, START, Scene, after, cordoned_long_ago, pod};
+use crate::testing::{OLD, Scene, cordoned_long_ago, pod};
+use belay_testing::{START, after};
 use crate::view::hold::Outcome;
 use crate::view::{PodPhase, Starting, Startup};
 

@@ -1,9 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{
-    NEW, START, Scene, after, cordoned_long_ago, describe_plan, pod, replica_set, runner,
-};
+use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
+use belay_testing::{START, after, runner};
 use crate::view::hold::HoldTrigger;
 use crate::view::{Startup, Strategy};
 

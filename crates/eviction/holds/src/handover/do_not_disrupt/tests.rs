@@ -2,7 +2,8 @@ use super::*;
 use crate::drain::{DEFAULT_ABANDON_AFTER, ends_at};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, OnBlocked};
-use crate::testing::{KARPENTER_USER, START, Scene, after, cordoned_long_ago, describe_plan};
+use crate::testing::{KARPENTER_USER, Scene, cordoned_long_ago, describe_plan};
+use belay_testing::{START, after};
 use crate::view::DoNotDisruptValue;
 use crate::view::hold::{HoldTrigger, Outcome};
 

@@ -2,7 +2,8 @@ use super::*;
 use crate::action::Action;
 use crate::handover::plan::Outlook;
 use crate::policy::{Mode, OnBlocked};
-use crate::testing::{START, Scene, after};
+use belay_testing::{START, after};
+use crate::testing::Scene;
 use crate::view::hold::Outcome;
 use crate::view::{PodPhase, Starting, Startup};
 

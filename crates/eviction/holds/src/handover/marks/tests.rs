@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{Scene, after, describe_plan};
+use crate::testing::{Scene, describe_plan};
+use belay_testing::after;
 use crate::view::{HoldMark, Spread};
 
 const CLUSTER_AUTOSCALER: &str = "system:serviceaccount:kube-system:cluster-autoscaler";

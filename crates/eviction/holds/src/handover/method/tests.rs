@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{Scene, after};
+use crate::testing::Scene;
+use belay_testing::after;
 use crate::view::surge::SurgeRecord;
 
 fn auto(scene: Scene) -> Scene {

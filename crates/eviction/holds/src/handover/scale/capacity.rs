@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 
 use super::scale_target::ScaleTarget;
-use crate::cost::Readiness;
+use crate::view::cost::Readiness;
 use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::situation;
 use crate::handover::{LivePod, Workload, min_ready};

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::cost::{COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST, removal};
+use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST};
+use crate::scale_down;
 use crate::handover::{LivePod, Plan, Workload};
 use crate::ownership::{self, Key, Removals};
 use crate::view::{ObjectRef, PodView, ScaleDownMark};
@@ -147,7 +148,7 @@ pub(super) fn removable(
         return 0;
     }
 
-    let batches = removal::order(
+    let batches = scale_down::order(
         &pods,
         &[],
         |at| pods.get(at).map_or(0, |pod| pod.cost_owner.effective()),

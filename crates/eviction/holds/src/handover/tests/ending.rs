@@ -2,7 +2,8 @@
 
 use crate::action::Action;
 use crate::policy::OnFailure;
-use crate::testing::{OLD, Scene, VICTIM, after, describe_plan, hold, pod};
+use crate::testing::{OLD, Scene, VICTIM, describe_plan, hold, pod};
+use belay_testing::after;
 use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
 

@@ -9,7 +9,8 @@ use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Workload};
 use crate::node_removal::{NodeRemoval, SignalSummary};
 use crate::policy::{Mode, Trigger};
-use crate::testing::{OLD, START, Scene, VICTIM, after, describe_plan, hold, pod, runner};
+use crate::testing::{OLD, Scene, VICTIM, describe_plan, hold, pod};
+use belay_testing::{START, after, runner};
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 

@@ -2,7 +2,8 @@
 
 use crate::action::Action;
 use crate::handover::min_ready::MIN_READY_LABEL;
-use crate::testing::{Scene, after, describe_plan};
+use crate::testing::{Scene, describe_plan};
+use belay_testing::after;
 
 #[test]
 fn restart_raises_min_ready_only_for_pods_without_a_pre_stop_hook() {

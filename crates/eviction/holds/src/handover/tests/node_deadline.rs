@@ -6,7 +6,8 @@ use crate::action::Action;
 use crate::evictors::KARPENTER;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
-use crate::testing::{OLD, START, Scene, after, cordoned_long_ago, hold, pod};
+use crate::testing::{OLD, Scene, cordoned_long_ago, hold, pod};
+use belay_testing::{START, after};
 use crate::view::hold::{HoldView, Outcome};
 use crate::view::{DoNotDisruptMark, DoNotDisruptValue, Strategy};
 

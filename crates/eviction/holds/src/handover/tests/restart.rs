@@ -1,9 +1,8 @@
 //! Restart handovers, from the recorded hold to the rollout.
 
 use crate::action::Action;
-use crate::testing::{
-    NEW, OLD, Scene, VICTIM, after, describe_plan, hold, pod, record, replica_set,
-};
+use crate::testing::{NEW, OLD, Scene, VICTIM, describe_plan, hold, pod, record, replica_set};
+use belay_testing::after;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{ObjectRef, PodPhase, Strategy};

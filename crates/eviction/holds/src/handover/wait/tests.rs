@@ -3,7 +3,8 @@ mod freeze;
 use super::*;
 use crate::action::Action;
 use crate::policy::Mode;
-use crate::testing::{NEW, START, Scene, after, pod, replica_set};
+use crate::testing::{NEW, Scene, pod, replica_set};
+use belay_testing::{START, after};
 use crate::view::hold::HoldTrigger;
 use crate::view::{Gate, PodPhase, Starting, Startup};
 

@@ -9,7 +9,8 @@ use proptest::prelude::*;
 use proptest::strategy::Strategy;
 
 use crate::hold::*;
-use crate::testing::{OLD, Scene, VICTIM, after, hold, record, runner};
+use crate::testing::{OLD, Scene, VICTIM, hold, record};
+use belay_testing::{after, runner};
 use crate::view::hold::Phase;
 
 /// One request, and the cache contents when it arrives.

@@ -1,6 +1,7 @@
 use super::*;
 use crate::policy::Mode;
-use crate::testing::{START, Scene, after};
+use belay_testing::{START, after};
+use crate::testing::Scene;
 use crate::view::HoldMark;
 
 struct Case {

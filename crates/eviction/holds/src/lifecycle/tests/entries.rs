@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::super::{PRIORITY, RESPONDER, entry};
-use crate::testing::runner;
+use belay_testing::runner;
 
 fn others(count: usize) -> Value {
     (0..count)

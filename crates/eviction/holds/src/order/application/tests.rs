@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{OLD, after, pod};
+use crate::testing::{OLD, pod};
+use belay_testing::after;
 
 struct Case {
     name: &'static str,

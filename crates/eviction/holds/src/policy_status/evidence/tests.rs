@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{START, after, deployment, pod};
+use belay_testing::{START, after};
+use crate::testing::{deployment, pod};
 
 fn applied(
     before: Option<bool>,

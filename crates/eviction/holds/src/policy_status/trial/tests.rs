@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{START, Scene};
+use belay_testing::START;
+use crate::testing::Scene;
 use crate::view::hold::Phase;
 use crate::view::{AutoscalerView, HoldMark, ScalerKind, Strategy};
 

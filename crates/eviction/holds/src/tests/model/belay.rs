@@ -9,13 +9,14 @@ use super::invariants::{check_hold_update, check_plan};
 use super::{ByUid, Queue, World};
 use crate::action::Action;
 use crate::answer::{Allowed, Answer};
-use crate::drain::{LocalHoldState, Moment};
+use crate::drain::LocalHoldState;
+use belay_kube_rules::Moment;
 use crate::handover::HandoverRules;
 use crate::handover::plan::{Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::hold::{Decision, Facts, Request, Rules};
 use crate::policy::{Protection, Settings, Source};
-use crate::testing::after;
+use belay_testing::after;
 use crate::view::ObjectRef;
 use crate::view::hold::Phase;
 

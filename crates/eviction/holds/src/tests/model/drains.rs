@@ -10,7 +10,7 @@ use super::users::UserAction;
 use super::{Config, World};
 use crate::answer::{Allowed, Answer};
 use crate::policy::OnFailure;
-use crate::testing::{after, runner};
+use belay_testing::{after, runner};
 use crate::view::PodView;
 use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::{Outcome, Phase};

@@ -11,7 +11,7 @@ use super::cluster::{Lag, NODES};
 use super::users::UserAction;
 use super::{Config, World};
 use crate::policy::OnFailure;
-use crate::testing::runner;
+use belay_testing::runner;
 use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::Outcome;
 

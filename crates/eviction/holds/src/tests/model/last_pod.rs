@@ -10,7 +10,7 @@ use crate::evictors::{CLUSTER_AUTOSCALER, Evictor, KARPENTER};
 use crate::handover::plan::Outlook;
 use crate::node_removal::{NodeRemoval, SignalSummary};
 use crate::policy::OnFailure;
-use crate::testing::{after, runner};
+use belay_testing::{after, runner};
 use crate::view::{PodPhase, Starting, Startup};
 
 /// An exception releases the pod after a minute. The rest is for the controllers' steps.

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use belay_holds::busy::{AutoscalerHint, HintSwitches};
+use belay_busy_rules::{AutoscalerHint, HintSwitches};
 use jiff::SignedDuration;
 
 use super::super::{Config, ConfigError};

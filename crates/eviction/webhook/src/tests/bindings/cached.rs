@@ -43,15 +43,15 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
 
         // The controller must agree with the costs.
         let mut controller = Cluster::new(
-            belay_holds::cost::Options::default(),
+            belay_cost_ranking::Options::default(),
             SignedDuration::from_mins(10),
         );
         let now = Clock::wall();
-        let ranked = cluster(belay_holds::cost::Options::default());
+        let ranked = cluster(belay_cost_ranking::Options::default());
         for name in ["n1", "n2", "kept"] {
             controller.put_node(ranked.node(name).unwrap().clone());
         }
-        controller.put_set(belay_holds::cost::cluster::KnownSet {
+        controller.put_set(belay_cost_ranking::cluster::KnownSet {
             set: ranked.set("level").unwrap().clone(),
             deployment: None,
         });
@@ -79,7 +79,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
 #[tokio::test(start_paused = true)]
 async fn ranks_are_updated_from_sync_until_shutdown() {
     let costs = DeletionCostCache::new(Cluster::new(
-        belay_holds::cost::Options::default(),
+        belay_cost_ranking::Options::default(),
         SignedDuration::from_mins(10),
     ));
     let (health, stop) = (

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_objects::{Claim, Kind, Meta, PodSpec, ResourceClaimSpec};
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::quota::Quotas;
 use super::rejection;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_objects::{Kind, PodSpec, PriorityClass};
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::{Admission, insert_missing, rejection};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_objects::{Kind, Quantity, ResourceQuota, Resources};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::quota::Quotas;
 use super::usage::pod_amounts;

@@ -4,7 +4,7 @@ use belay_objects::quantity::format_amount;
 use belay_objects::{
     ContainerResources, Kind, LimitRangeItem, PersistentVolumeClaim, PodSpec, Quantity, Resources,
 };
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::{Admission, containers, containers_mut, insert_missing, rejection, validation};
 use crate::builder::requests::pod_totals;

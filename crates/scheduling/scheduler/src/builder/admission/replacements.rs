@@ -12,7 +12,7 @@ use belay_objects::{
     Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, SecurityViolations,
     Workload,
 };
-use belay_plan::{Reason, ReasonDetail, Warning};
+use belay_messages::{Reason, ReasonDetail, Warning};
 use foldhash::HashMap;
 
 use super::quota::{Creation, Quotas};

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use belay_objects::{Kind, Meta, PodCondition, QueriedWorkload};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::{Warning, WarningReason};
 
 use super::workloads::WorkloadRequests;
 use crate::builder::admission::{Creation, Quotas};

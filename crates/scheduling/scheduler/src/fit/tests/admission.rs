@@ -1,6 +1,6 @@
 //! Pods that the API server rejects, except for quotas.
 
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 
 use super::verdicts::{fit_applied, main_container, outcomes};
 use super::*;

@@ -1,6 +1,6 @@
 //! ResourceQuotas.
 
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 
 use super::verdicts::{fit_applied, main_container, outcomes, replicas};
 use super::*;

@@ -2,7 +2,7 @@
 
 use belay_kube_rules::labels::{HOSTNAME, ZONE};
 use belay_objects::{FitQuery, Kind, Options};
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 use serde_json::{Value, json};
 
 use crate::fit::{FitReport, fit};

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use belay_kube_rules::wording::{abbreviated_list, counted};
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::{abbreviated_list, counted};
+use belay_messages::{Warning, WarningReason};
 
 use crate::model::Cluster;
 

@@ -2,7 +2,7 @@
 
 use belay_objects::Quantity;
 use belay_objects::quantity::humanize;
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::Scheduler;
 use crate::ids::PodId;

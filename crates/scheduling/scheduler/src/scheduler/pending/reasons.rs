@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use belay_plan::{Because, Reason, ReasonDetail};
+use belay_messages::{Because, Reason, ReasonDetail};
 
 use super::Scheduler;
 use super::refusals::{NewNodeRefusal, untolerated};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use belay_kube_rules::wording::abbreviated_list;
-use belay_plan::{Warning, WarningReason};
+use belay_messages::wording::abbreviated_list;
+use belay_messages::{Warning, WarningReason};
 
 use super::Scheduler;
 use crate::model::autoscaler::EMPTY_GROUP_ADVICE;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::Simulator;
 use crate::ids::{NodeId, PodId};

@@ -1,6 +1,6 @@
 //! Starting nodes, varying labels and feature gates in templates.
 
-use belay_plan::WarningReason;
+use belay_messages::WarningReason;
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use belay_holds::busy::BusyPod;
-use belay_holds::busy::members::Members;
+use belay_busy_rules::BusyPod;
+use belay_busy_rules::members::Members;
 
 use crate::cache::index::{Index, PodKey};
 use crate::project::member::MemberPod;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_holds::busy::{BusyPod, Fields, Related, Rule};
+use belay_busy_rules::{BusyPod, Fields, Related, Rule};
 use belay_holds::view::GroupKind;
 use kube::api::DynamicObject;
 

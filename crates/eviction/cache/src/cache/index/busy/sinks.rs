@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_holds::busy::{BusyPod, Fields, Owner, Rule};
+use belay_busy_rules::{BusyPod, Fields, Owner, Rule};
 use belay_holds::view::GroupKind;
 
 use super::LinkedPod;

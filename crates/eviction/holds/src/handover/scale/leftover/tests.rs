@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::START;
+use belay_testing::START;
 use crate::view::ObjectRef;
 use crate::view::ScalerKind;
 use crate::view::surge::SurgeRecord;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::answer::Answer;
-use crate::drain::Moment;
+use belay_kube_rules::Moment;
 use crate::hold::{Facts, Request, Rules, decide};
 
 pub(super) fn answer(stage: &Stage) -> Answer {

@@ -13,9 +13,9 @@ use jiff::Timestamp;
 
 use self::belay::{Leader, Replica};
 use self::laws::Invariants;
-use crate::cost::{COST_ANNOTATION, HELD_POD_COST};
+use crate::view::cost::{COST_ANNOTATION, HELD_POD_COST};
 use crate::ownership::Key;
-use crate::testing::after;
+use belay_testing::after;
 use crate::testing::cluster::{Api, ClusterState, Pod};
 use crate::view::{AutoscalerView, ObjectRef, ScalerKind};
 
@@ -40,7 +40,7 @@ struct Config {
 /// The simulated cluster, Belay's processes and the clock.
 struct World {
     config: Config,
-    /// In seconds since [`crate::testing::START`].
+    /// In seconds since [`belay_testing::START`].
     time: i64,
     /// Whether protection is disabled.
     unprotected: bool,

@@ -8,13 +8,15 @@ use proptest::prelude::*;
 use super::super::*;
 use crate::action::Action;
 use crate::answer::Answer;
-use crate::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
-use crate::drain::{LocalHoldState, Moment};
+use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
+use crate::drain::LocalHoldState;
+use belay_kube_rules::Moment;
 use crate::handover::{HandoverRules, LivePod};
 use crate::hold::{self, Facts, Request, Rules};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{self, Mode};
-use crate::testing::{NEW, OLD, START, Scene, after, pod, replica_set, runner};
+use crate::testing::{NEW, OLD, Scene, pod, replica_set};
+use belay_testing::{START, after, runner};
 use crate::view::{DeploymentStatus, PodPhase, ScaleDownMark, Starting, Startup};
 
 /// The seconds between the requests of the eviction client.

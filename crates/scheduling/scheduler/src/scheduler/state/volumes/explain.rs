@@ -1,6 +1,6 @@
 //! Explains why a pod cannot use its volumes.
 
-use belay_plan::{Reason, ReasonDetail};
+use belay_messages::{Reason, ReasonDetail};
 
 use super::Binding;
 use crate::ids::{NodeId, PodId};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_objects::Quantity;
-use belay_plan::{Because, Reason, Warning, WarningReason};
+use belay_messages::{Because, Reason, Warning, WarningReason};
 
 use super::Binding;
 use crate::ids::{NodeId, PodId};

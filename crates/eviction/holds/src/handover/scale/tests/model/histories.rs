@@ -8,7 +8,7 @@ use super::belay::{Fault, HISTORY};
 use super::{Config, NODES, REPLICAS, World};
 use crate::handover::HandoverRules;
 use crate::testing::cluster::Lag;
-use crate::testing::runner;
+use belay_testing::runner;
 use crate::view::hold::HoldView;
 
 /// One step of a history.

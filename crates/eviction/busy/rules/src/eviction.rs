@@ -1,0 +1,600 @@
+//! The eviction decision for a pod that a busy rule selects.
+//!
+//! It protects pods from eviction clients that do not read hints. A busy pod is held based on the cache. An idle pod is
+//! checked again with a live read, because a job may have just been assigned. Each webhook replica computes the
+//! deadline itself, as the earliest of those given by the EvictionHold, the pod, its node, the eviction client and the
+//! replica's memory. To *retire* an idle pod is to delete its owner (`onIdle: DeleteOwner`).
+//!
+//! # Held evictions
+//!
+//! - `PodBusy`: The pod is running a job, or waits for a recovery. `belay explain pod` shows which expression matched.
+//!   The message includes the kubelet's reason if the pod's containers have not started.
+//! - `PodStarting`: The pod's state is `Starting`, or Belay has not seen its owner yet. No action is needed.
+//! - `PodStateUnknown`: An expression of the busy rule failed, or the pod's owner is missing or cannot be read, and the
+//!   rule's `onUnknown` is `Busy`. The message includes the error.
+//! - `OwnerRetiring`: The pod is idle. Its owner is being deleted, and the owner's finalizer decides when the pod is
+//!   removed. If this persists, check what the owner is waiting for.
+
+mod recreated;
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+pub use self::recreated::ORIGINAL_POD_GONE;
+use super::describe::describe_state;
+use super::evictor_timeout::evictor_timeout_warning;
+use super::hints::recorded_busy_since;
+use super::members::Condition;
+use super::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
+use super::objects::OwnerLookup;
+use super::rule::{OnBusy, OnIdle, OnUnknown, Rule, State};
+use super::state::{StateInputs, StateReason, Verdict, evaluate_state, is_exempt};
+use super::time::saturating_add;
+use belay_holds::answer::{Allowed, Answer, Held, format_time};
+use belay_holds::drain::DEFAULT_ABANDON_AFTER;
+use belay_kube_rules::Moment;
+use belay_holds::evictors;
+use belay_holds::evictors::Evictor;
+use belay_holds::hold::{Request, Rules, UNRECORDED_GRACE};
+use belay_holds::node_removal;
+use belay_holds::node_removal::client_deadline;
+use belay_holds::policy::evictor_matches;
+use belay_holds::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
+use belay_holds::view::{GroupKind, PodPhase};
+
+/// Upper bound on the time that the controller takes to mark a busy pod. It normally takes seconds.
+const HINTS_WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(60);
+
+/// How long a `Retire` hold can stay pending before it stops blocking the eviction. It stays pending if there is no
+/// leader, a permission is missing, or the owner has other pods. Much longer than a leader change (about 15 seconds).
+const RETIRE_PICKUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+
+/// The pod's rule, state inputs and holds.
+#[derive(Clone, Debug)]
+pub struct Facts<'a> {
+    pub rule: &'a Rule,
+    pub state_inputs: StateInputs<'a>,
+    /// The pod's `Busy` hold.
+    pub busy: Option<&'a HoldView>,
+    /// The pod's `Retire` hold.
+    pub retire: Option<&'a HoldView>,
+    /// The latest hold of an earlier pod with the same name.
+    pub predecessor: Option<&'a HoldView>,
+    /// The drain state of the pod's node.
+    pub node: NodeDrain,
+    /// The known eviction client that tainted the pod's node.
+    pub tainted_by: Option<&'static Evictor>,
+    /// The source of `state_inputs`.
+    pub source: ReadSource<'a>,
+}
+
+/// The source of a pod's state inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadSource<'a> {
+    /// The cache.
+    Cached,
+    /// The cache, for a prediction that makes no live read.
+    Predicted,
+    /// The cache, although its watches have this problem.
+    Unsynced(&'a str),
+    /// A live read from the API server.
+    Live,
+    /// The cache, because the live read failed with this error.
+    Failed(&'a str),
+}
+
+/// A webhook replica's in-memory state for a busy pod that it held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaMemory {
+    /// Time of the first eviction request to this replica during this job, or during an earlier job of the same drain.
+    pub first_request: Moment,
+    /// The replica's uptime at the last eviction request.
+    pub last_request: Duration,
+    /// The pod's busy-since time at the last request. A different time means a different job.
+    pub job_started: Option<Timestamp>,
+    /// Why the pod was held. Each reason has a separate hold. `None` if the request was meant for an earlier pod with
+    /// the same name, so that no hold started.
+    pub reason: Option<HoldReason>,
+    /// Whether this replica released the pod. A release lasts for this job and for as long as the drain continues.
+    pub released: bool,
+}
+
+/// The result of checking an eviction against a busy rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The rule does not block the eviction. The pod's other protections are checked next.
+    Pass(PassReason),
+    /// The cached state is not reliable enough, as for an idle pod. The caller must call again after a live read.
+    ReadLive,
+    /// The final decision.
+    Decided(Box<Decision>),
+}
+
+impl Step {
+    /// Returns whether the rule allows the eviction of a started pod, so that a live read of the pod cannot hold it for
+    /// this rule.
+    pub fn is_allowed_by_rule(&self) -> bool {
+        match self {
+            Self::Pass(reason) => *reason != PassReason::NotStarted,
+            Self::Decided(decision) => decision.release().is_some(),
+            Self::ReadLive => false,
+        }
+    }
+
+    fn decided(decision: Decision) -> Self {
+        Self::Decided(Box::new(decision))
+    }
+
+    /// Allows the eviction of a pod that was not held, and stores nothing.
+    fn allow(reason: Allowed) -> Self {
+        Self::decided(Decision {
+            answer: Answer::Allow(reason),
+            memory: None,
+            record: None,
+        })
+    }
+
+    /// Allows the eviction of a held pod, and remembers the release.
+    fn release(reason: Allowed, memory: ReplicaMemory) -> Self {
+        Self::decided(Decision {
+            answer: Answer::Allow(reason),
+            memory: Some(ReplicaMemory {
+                released: true,
+                ..memory
+            }),
+            record: None,
+        })
+    }
+}
+
+/// The reason why a rule does not block an eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PassReason {
+    /// The pod is idle or done.
+    Idle,
+    /// A recovery rule has nothing to wait for.
+    Recovered,
+    /// The pod has not started.
+    NotStarted,
+    /// The rule allows the eviction of busy pods.
+    NotHeld,
+}
+
+/// The response to an eviction request, and the state to store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    pub answer: Answer,
+    /// The replica's new memory for this pod, or `None` if it is unchanged.
+    pub memory: Option<ReplicaMemory>,
+    /// The EvictionHold to create, if none was observed.
+    pub record: Option<HoldSpec>,
+}
+
+impl Decision {
+    /// Returns how the pod's hold was released, or `None` if the response is not a release.
+    pub fn release(&self) -> Option<&Allowed> {
+        match &self.answer {
+            Answer::Allow(
+                allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded),
+            ) => Some(allowed),
+            _ => None,
+        }
+    }
+}
+
+/// Evaluates the rule for one eviction request, or asks the caller for a live read.
+///
+/// A dry run stores nothing. [`belay_holds::eviction`] formats its response.
+pub fn decide(
+    request: &Request<'_>,
+    rules: &Rules,
+    facts: &Facts<'_>,
+    memory: Option<&ReplicaMemory>,
+    now: Moment,
+) -> Step {
+    match decide_for_pod(request, rules, facts, memory, now) {
+        Step::Decided(decision) if request.dry_run => Step::decided(Decision {
+            memory: None,
+            record: None,
+            ..*decision
+        }),
+        step => step,
+    }
+}
+
+fn decide_for_pod(
+    request: &Request<'_>,
+    rules: &Rules,
+    facts: &Facts<'_>,
+    memory: Option<&ReplicaMemory>,
+    now: Moment,
+) -> Step {
+    let pod = facts.state_inputs.pod;
+    if request.uid.is_some_and(|uid| uid != &*pod.uid) {
+        return Step::allow(Allowed::UidMismatch);
+    }
+    if pod.terminating {
+        return Step::allow(Allowed::Terminating);
+    }
+    if pod.is_finished() {
+        return Step::allow(Allowed::Finished);
+    }
+    if let Some(decision) = recreated::decide(request, facts, memory, now) {
+        return Step::decided(decision);
+    }
+    if pod.node.is_none() {
+        return Step::allow(Allowed::Pending);
+    }
+    if evictor_matches(&rules.ignore_evictors, request.evictor) {
+        return Step::allow(Allowed::IgnoredEvictor);
+    }
+
+    let verdict = evaluate_or_assume_busy(facts, now.wall);
+    let check = EvictionCheck {
+        request,
+        facts,
+        verdict: &verdict,
+        memory,
+        now,
+    };
+    check.decide_by_state()
+}
+
+/// Evaluates the pod's state. If the inputs could not be read, a rule with `onUnknown: Busy` treats the pod as busy,
+/// unless it is a recovery rule and the pod is not ready.
+fn evaluate_or_assume_busy(facts: &Facts<'_>, now: Timestamp) -> Verdict {
+    let rule = facts.rule;
+    let is_unreadable = matches!(
+        facts.source,
+        ReadSource::Failed(_) | ReadSource::Unsynced(_)
+    );
+    let is_ready = facts.state_inputs.pod.ready_since.is_some();
+    if is_unreadable && rule.spec.on_unknown == OnUnknown::Busy && !is_exempt(rule, is_ready) {
+        return Verdict {
+            state: State::Busy,
+            reason: StateReason::OwnerMissing,
+            changes_at: None,
+        };
+    }
+
+    evaluate_state(rule, &facts.state_inputs, now)
+}
+
+/// Returns whether the pod has a namespaced owner. Belay never deletes a cluster-scoped owner, because a user who can
+/// create pods in one namespace could list any cluster-scoped object as their owner.
+fn has_deletable_owner(inputs: &StateInputs<'_>) -> bool {
+    matches!(inputs.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
+}
+
+fn is_owner_terminating(inputs: &StateInputs<'_>) -> bool {
+    matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating)
+}
+
+/// Returns whether a `Retire` hold has been pending for [`RETIRE_PICKUP_TIMEOUT`].
+fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
+    hold.status.phase == Phase::Pending
+        && now >= saturating_add(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
+}
+
+/// One eviction request for a pod whose state has been evaluated.
+struct EvictionCheck<'a> {
+    request: &'a Request<'a>,
+    facts: &'a Facts<'a>,
+    verdict: &'a Verdict,
+    memory: Option<&'a ReplicaMemory>,
+    now: Moment,
+}
+
+impl EvictionCheck<'_> {
+    fn decide_by_state(&self) -> Step {
+        let inputs = &self.facts.state_inputs;
+        let can_retire =
+            self.facts.rule.spec.on_idle == OnIdle::DeleteOwner && has_deletable_owner(inputs);
+        let retire_hold = self
+            .facts
+            .retire
+            .filter(|hold| hold.is_for(HoldReason::Retire, &inputs.pod.uid));
+        let is_retire_stalled =
+            retire_hold.is_some_and(|hold| is_not_picked_up(hold, self.now.wall));
+
+        let is_retiring =
+            is_owner_terminating(inputs) || (retire_hold.is_some() && !is_retire_stalled);
+
+        match self.verdict.state {
+            State::Done => Step::Pass(PassReason::Idle),
+            // The owner is being deleted, and its finalizer decides when the pod is removed.
+            _ if can_retire && is_retiring => self.hold(HoldReason::Retire, retire_hold),
+            State::Busy | State::Starting => self.decide_busy_or_starting(),
+            State::Idle => self.decide_idle(can_retire && !is_retire_stalled),
+        }
+    }
+
+    fn decide_busy_or_starting(&self) -> Step {
+        if self.facts.rule.spec.on_busy == OnBusy::Allow {
+            return Step::Pass(PassReason::NotHeld);
+        }
+
+        // Only a live read shows whether the unscheduled member needs this pod's node.
+        if self.verdict.state == State::Busy
+            && let StateReason::Member(member) = &self.verdict.reason
+            && member.condition == Condition::Unscheduled
+            && let Some(step) = self.step_if_unconfirmed()
+        {
+            return step;
+        }
+
+        // The pod has not started, so no work can be lost.
+        let pod = self.facts.state_inputs.pod;
+        if self.verdict.state == State::Starting && pod.phase == PodPhase::Pending {
+            return Step::Pass(PassReason::NotStarted);
+        }
+
+        let recorded = self
+            .facts
+            .busy
+            .filter(|hold| hold.is_for(HoldReason::Busy, &pod.uid));
+        self.hold(HoldReason::Busy, recorded)
+    }
+
+    fn decide_idle(&self, should_retire: bool) -> Step {
+        if let Some(step) = self.step_if_unconfirmed() {
+            return step;
+        }
+        if should_retire {
+            return self.hold(HoldReason::Retire, None);
+        }
+        let spec = &self.facts.rule.spec;
+        if !spec.wait_for.is_recovery() {
+            return Step::Pass(PassReason::Idle);
+        }
+
+        // A drain can restart this webhook replica. Until its watches sync, a live read replaces the cache, but that
+        // read does not include related objects.
+        let can_replace_cache =
+            matches!(self.facts.source, ReadSource::Unsynced(_)) && spec.related.is_none();
+        if can_replace_cache {
+            Step::ReadLive
+        } else {
+            Step::Pass(PassReason::Recovered)
+        }
+    }
+
+    /// Returns the step for a state that needs confirmation by a live read, or `None` to decide on the state as it is.
+    fn step_if_unconfirmed(&self) -> Option<Step> {
+        let is_recovery = self.facts.rule.spec.wait_for.is_recovery();
+        match self.facts.source {
+            ReadSource::Cached => Some(Step::ReadLive),
+            // Only a live read can end the hold of a pod that waits for an unscheduled member.
+            ReadSource::Predicted if is_recovery && self.facts.busy.is_some() => None,
+            ReadSource::Predicted => Some(Step::Pass(PassReason::Idle)),
+            ReadSource::Unsynced(_) | ReadSource::Live | ReadSource::Failed(_) => None,
+        }
+    }
+
+    /// Holds the pod, unless its hold was released, has expired or could not be recorded in time. `recorded` is the
+    /// EvictionHold for this reason.
+    fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
+        let memory = self.updated_memory(reason);
+        if memory.released || recorded.is_some_and(|hold| hold.status.phase.is_released()) {
+            return Step::release(Allowed::Released, memory);
+        }
+
+        let first_request = memory.first_request;
+        let requested_at = match recorded {
+            Some(hold) => hold.spec.requested_at.min(first_request.wall),
+            None => first_request.wall,
+        };
+        let until = self.earliest_deadline(&memory, recorded, requested_at);
+        let held_for = self.now.uptime.saturating_sub(first_request.uptime);
+        if self.now.wall >= until || held_for >= self.max_busy() {
+            return Step::release(Allowed::DeadlinePassed, memory);
+        }
+
+        // The busy-since annotation on the pod bounds this job's hold as durably as an EvictionHold would.
+        let has_stored_deadline = recorded.is_some() || memory.job_started.is_some();
+        if !has_stored_deadline && held_for >= UNRECORDED_GRACE {
+            return Step::release(Allowed::NotRecorded, memory);
+        }
+
+        let record = recorded
+            .is_none()
+            .then(|| self.hold_spec(reason, requested_at, until));
+        Step::decided(Decision {
+            answer: Answer::Hold(self.denial(reason, until)),
+            memory: Some(memory),
+            record,
+        })
+    }
+
+    fn max_busy(&self) -> Duration {
+        Duration::try_from(self.facts.rule.spec.max_busy).unwrap_or(Duration::MAX)
+    }
+
+    /// Returns the earliest deadline that the replica's memory, the EvictionHold, the job, the node or the client sets.
+    fn earliest_deadline(
+        &self,
+        memory: &ReplicaMemory,
+        recorded: Option<&HoldView>,
+        requested_at: Timestamp,
+    ) -> Timestamp {
+        let max_busy_seconds = u32::try_from(self.max_busy().as_secs()).unwrap_or(u32::MAX);
+        let of_memory = deadline(memory.first_request.wall, max_busy_seconds);
+
+        let of_hold = recorded.map(|hold| hold.spec.deadline);
+        let of_job = memory
+            .job_started
+            .map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
+        let of_node = self.facts.node.deadline();
+        let of_client = client_deadline(
+            self.request.evictor,
+            self.facts.tainted_by,
+            requested_at,
+            self.facts.state_inputs.pod.grace_period_seconds,
+        );
+
+        [of_hold, of_job, of_node, of_client]
+            .into_iter()
+            .flatten()
+            .fold(of_memory, Timestamp::min)
+    }
+
+    /// Returns the replica's memory after this request. It starts again if the stored memory does not apply.
+    fn updated_memory(&self, reason: HoldReason) -> ReplicaMemory {
+        let is_job = reason == HoldReason::Busy && !self.facts.rule.spec.wait_for.is_recovery();
+        let job_started = if is_job {
+            recorded_busy_since(self.facts.state_inputs.pod)
+        } else {
+            None
+        };
+
+        let remembered = self
+            .memory
+            .filter(|memory| self.memory_applies(memory, reason, job_started));
+        ReplicaMemory {
+            first_request: remembered.map_or(self.now, |memory| memory.first_request),
+            last_request: self.now.uptime,
+            job_started,
+            reason: Some(reason),
+            released: remembered.is_some_and(|memory| memory.released),
+        }
+    }
+
+    /// Returns whether the stored memory applies to the current job, drain or owner deletion.
+    fn memory_applies(
+        &self,
+        memory: &ReplicaMemory,
+        reason: HoldReason,
+        job_started: Option<Timestamp>,
+    ) -> bool {
+        if memory.reason != Some(reason) {
+            return false;
+        }
+
+        let since_last_request = self.now.uptime.saturating_sub(memory.last_request);
+        let is_same_drain = since_last_request < DRAIN_ABANDONED_AFTER.unsigned_abs();
+        // No annotation separates two attempts to retire a pod, or two recoveries. After a long pause in the requests,
+        // only the EvictionHold preserves the deadline.
+        if reason == HoldReason::Retire {
+            return since_last_request < DEFAULT_ABANDON_AFTER.unsigned_abs();
+        }
+        if self.facts.rule.spec.wait_for.is_recovery() {
+            return is_same_drain;
+        }
+
+        match (memory.job_started, job_started) {
+            // Without an EvictionHold, the controller can miss the drain and write a new busy-since for the next job.
+            (Some(_), Some(_)) if is_same_drain => true,
+            // The controller has now written busy-since, presumably for the job of the first request. A time after this
+            // limit is treated as another job's, as after an abandoned drain or a long startup.
+            (None, Some(since)) => {
+                since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN)
+            }
+            (previous, current) => previous == current,
+        }
+    }
+
+    fn hold_spec(&self, reason: HoldReason, requested_at: Timestamp, until: Timestamp) -> HoldSpec {
+        let pod = self.facts.state_inputs.pod;
+        HoldSpec {
+            victim_name: pod.name.to_string(),
+            victim_uid: pod.uid.to_string(),
+            victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
+            victim_hash: String::new(),
+            reason,
+            workload: self.workload_ref(),
+            evictor: self.request.evictor.to_owned(),
+            tainted_by: self.facts.tainted_by,
+            trigger: HoldTrigger::Eviction,
+            grace_period_seconds: None,
+            requested_at,
+            deadline: until,
+        }
+    }
+
+    /// Returns the owner that the rule resolves, or otherwise the pod's controller.
+    fn workload_ref(&self) -> WorkloadRef {
+        let reference = |kind: &GroupKind, name: &str, uid: &str| WorkloadRef {
+            group: kind.group.to_string(),
+            kind: kind.kind.to_string(),
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+        };
+
+        let inputs = &self.facts.state_inputs;
+        if let OwnerLookup::Owner(owner) = inputs.owner
+            && let Some(owner_rule) = &self.facts.rule.spec.owner
+        {
+            reference(&owner_rule.kind, &owner.name, &owner.uid)
+        } else if let Some(controller) = &inputs.pod.controller {
+            reference(&controller.kind, &controller.name, &controller.uid)
+        } else {
+            WorkloadRef::default()
+        }
+    }
+
+    fn denial(&self, hold_reason: HoldReason, until: Timestamp) -> Held {
+        let now = self.now.wall;
+        let name = &self.facts.state_inputs.pod.name;
+        let (reason, awaited) = self.reason_and_description(hold_reason);
+
+        let client = evictors::identify(self.request.evictor, self.facts.tainted_by);
+        let timeout_note = evictor_timeout_warning(client, until.duration_since(now))
+            .map(|warning| format!("; note: {warning}"))
+            .unwrap_or_default();
+        let message = format!(
+            "belay: holding {name}: {awaited}; released by {} at the latest{timeout_note}",
+            format_time(until, now)
+        );
+
+        Held {
+            victim: name.to_string(),
+            reason,
+            awaited,
+            message,
+            deadline: until,
+            retry_after_seconds: None,
+            is_write_rejected: false,
+            template: None,
+        }
+    }
+
+    /// Returns the denial's published reason, and a description of what the hold waits for.
+    fn reason_and_description(&self, hold_reason: HoldReason) -> (&'static str, String) {
+        let inputs = &self.facts.state_inputs;
+        if hold_reason == HoldReason::Retire {
+            let owner = match inputs.owner {
+                OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
+                OwnerLookup::Missing | OwnerLookup::NotConfigured => "the pod's owner".to_owned(),
+            };
+            if self.facts.node == NodeDrain::None && !is_owner_terminating(inputs) {
+                let awaited =
+                    format!("waiting for the node to be cordoned before {owner} is deleted");
+                return (node_removal::AWAITED, awaited);
+            }
+
+            let awaited = format!(
+                "waiting for the deletion of {owner} to remove the pod without losing a job"
+            );
+            return ("OwnerRetiring", awaited);
+        }
+
+        if let ReadSource::Failed(why) | ReadSource::Unsynced(why) = self.facts.source {
+            let awaited =
+                format!("failed to read the pod's state ({why}), so the pod is treated as busy");
+            return ("PodStateUnknown", awaited);
+        }
+
+        let reason = if self.verdict.reason.is_unknown() {
+            "PodStateUnknown"
+        } else if self.verdict.state == State::Starting {
+            "PodStarting"
+        } else {
+            "PodBusy"
+        };
+        (
+            reason,
+            describe_state(self.facts.rule, inputs.pod, self.verdict),
+        )
+    }
+}

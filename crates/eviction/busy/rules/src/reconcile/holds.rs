@@ -1,0 +1,489 @@
+//! Reconciles the holds of one pod: activates them, deletes owners, and releases and completes them.
+//!
+//! A `Busy` hold blocks the eviction while the job runs, and at most until its deadline. The end of the job does not
+//! release the hold, because the webhook evaluates the pod's state on every request. A `Retire` hold is created for a
+//! pod that was idle when its eviction was requested. Its owner is deleted once the node has a removal signal, and the
+//! owner's finalizer decides when the pod is removed.
+//!
+//! # Active holds
+//!
+//! - `OwnerRetiring`: The pod is idle, and Belay is waiting for the deletion of its owner to remove it.
+//! - `NotStarted`: The pod's containers did not start in time, so Belay allows the next eviction request. The message
+//!   includes the kubelet's reason.
+//! - `Unknown`: Belay cannot determine whether the pod is busy. The message includes the error.
+//!
+//! # Events
+//!
+//! - `EvictionHeld` (Normal, Hold, pod): Belay is holding the eviction of a busy or starting pod. The message includes
+//!   the eviction client and the deadline. No action is needed.
+//! - `EvictionHeld` (Normal, Hold, node): Belay is holding the eviction of a pod on this node for a busy rule. The
+//!   message includes the pod, what Belay is waiting for, and the deadline. No action is needed.
+//! - `DrainMayNotWait` (Warning, Hold, pod): The eviction client can time out before the job finishes. Raise the
+//!   client's timeout, or drain the node again after the job has finished.
+//! - `OwnerRetired` (Normal, DeleteOwner, pod): Belay deleted the owner of an idle pod instead of allowing the
+//!   eviction. No action is needed.
+//! - `EvictionReleased` (Normal, Release, pod): The busy rule no longer holds busy pods, deletes the owners of
+//!   idle pods, or waits for a recovery. No action is needed.
+//! - `HoldExpired` (Warning, Release, pod): The hold reached its deadline, so the pod can be evicted. Check whether the
+//!   job or the deletion of the pod's owner is stuck. If jobs need more time, raise `maxBusy`.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Input, ObservedPod, Plan, normal_event, warning_event};
+use belay_holds::action::{Action, Event};
+use belay_holds::answer::format_time;
+use crate::describe::describe_state;
+use crate::evictor_timeout::evictor_timeout_warning;
+use crate::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
+use crate::objects::{BusyPod, OwnerLookup};
+use crate::rule::{OnBusy, OnIdle, State};
+use crate::state::StateReason;
+use crate::time::{earliest, saturating_add};
+use belay_holds::drain::DEFAULT_ABANDON_AFTER;
+use belay_holds::history;
+use belay_holds::node_removal;
+use belay_holds::node_removal::client_deadline;
+use belay_holds::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
+use belay_holds::view::{GroupKind, ObjectRef};
+
+/// How long after its first request the hold of an existing pod is kept if no rule selects the pod. At first, the
+/// rule's pod watch may only be lagging behind the watch of all pods. Later, the pod's labels or the rules must have
+/// changed.
+const UNGOVERNED_GRACE: SignedDuration = SignedDuration::from_mins(5);
+
+/// Reconciles each hold, oldest first. `observed` is `None` if the pod's state was not evaluated.
+pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, plan: &mut Plan) {
+    let mut holds = input.holds.clone();
+    holds.sort_by(|a, b| (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name)));
+
+    for hold in holds {
+        let observed = observed.filter(|observed| *observed.pod.uid == *hold.spec.victim_uid);
+        let sequence = match (hold.status.phase, observed) {
+            (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
+            (_, None) => complete_hold(input, hold, plan),
+            // The job gets a `Busy` hold with its own deadline.
+            (_, Some(observed)) if is_overtaken_by_job(hold, observed) => {
+                vec![Action::DeleteHold {
+                    hold: hold.object(),
+                }]
+            }
+            // The hold can be `Completed` if no rule selected the pod for a while.
+            (Phase::Released | Phase::Completed, Some(observed)) => {
+                delete_if_abandoned(input, hold, observed, plan)
+            }
+            (Phase::Pending | Phase::Active, Some(observed)) => {
+                reconcile_open_hold(input, hold, observed, plan)
+            }
+        };
+        if !sequence.is_empty() {
+            plan.sequences.push(sequence);
+        }
+    }
+}
+
+/// Returns whether the pod has started a job, although a `Retire` hold that did not delete its owner remains.
+fn is_overtaken_by_job(hold: &HoldView, observed: &ObservedPod<'_>) -> bool {
+    let has_spared_owner = (awaits_node_removal(hold) || hold.status.phase.is_released())
+        && matches!(observed.owner, OwnerLookup::Owner(owner) if !owner.terminating);
+    hold.spec.reason == HoldReason::Retire
+        && has_spared_owner
+        && observed.verdict.state == State::Busy
+}
+
+fn awaits_node_removal(hold: &HoldView) -> bool {
+    hold.status.reason == node_removal::AWAITED
+}
+
+/// Completes the hold of a pod that no longer exists or that no rule selects. If the pod exists and is neither
+/// terminating nor finished, first waits until the hold is [`UNGOVERNED_GRACE`] old.
+fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
+    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let until = saturating_add(hold.spec.requested_at, UNGOVERNED_GRACE);
+    if pod_exists && input.now < until {
+        plan.wake(Some(until));
+        return Vec::new();
+    }
+
+    let outcome = match hold.status.outcome {
+        Some(known) => known,
+        None if pod_exists => Outcome::NotNeeded,
+        None if awaits_node_removal(hold) => Outcome::VictimGone,
+        None if hold.spec.reason == HoldReason::Retire => Outcome::Retired,
+        None if is_job_finished(&hold.status.reason) => Outcome::JobEnded,
+        None => Outcome::VictimGone,
+    };
+    let cause = if pod_exists {
+        "is no longer selected by a busy rule"
+    } else {
+        "no longer exists"
+    };
+
+    let status = HoldStatus {
+        phase: Phase::Completed,
+        reason: outcome.as_str().to_owned(),
+        message: format!("pod {} {cause}", hold.spec.victim_name),
+        outcome: Some(outcome),
+        released_at: hold.status.released_at.or(Some(input.now)),
+        completed_at: Some(input.now),
+        ..hold.status.clone()
+    };
+    vec![update_hold(hold, status)]
+}
+
+/// Returns whether a hold's `status.reason` shows that the pod has no job.
+fn is_job_finished(reason: &str) -> bool {
+    reason == State::Idle.as_str() || reason == State::Done.as_str()
+}
+
+fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
+    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let (due_at, write) = history::next_write(hold, pod_exists, input.history_ttl);
+    if input.now < due_at {
+        plan.wake(Some(due_at));
+        return Vec::new();
+    }
+    vec![write]
+}
+
+/// Deletes the hold if `time` has come, and otherwise schedules a reconcile for that time.
+fn delete_at(time: Timestamp, hold: &HoldView, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
+    if now < time {
+        plan.wake(Some(time));
+        return Vec::new();
+    }
+    vec![Action::DeleteHold {
+        hold: hold.object(),
+    }]
+}
+
+/// Deletes the hold of an idle pod that could have been evicted for [`DRAIN_ABANDONED_AFTER`], but still exists.
+fn delete_if_abandoned(
+    input: &Input<'_>,
+    hold: &HoldView,
+    observed: &ObservedPod<'_>,
+    plan: &mut Plan,
+) -> Vec<Action> {
+    if observed.verdict.state != State::Idle || observed.pod.terminating {
+        return Vec::new();
+    }
+    let Some(mut quiet_since) = observed.evictable_since else {
+        return Vec::new();
+    };
+
+    // Until its release, a `Retire` hold denied the eviction. Even a slow client must get the chance to retry.
+    if hold.spec.reason == HoldReason::Retire
+        && let Some(released_at) = hold.status.released_at
+    {
+        let until = saturating_add(released_at, DEFAULT_ABANDON_AFTER);
+        return delete_at(until, hold, plan, input.now);
+    }
+
+    // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
+    // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
+    if hold.spec.reason == HoldReason::Busy
+        && input.node == NodeDrain::None
+        && let Some(released_at) = hold.status.released_at
+    {
+        quiet_since = quiet_since.min(released_at);
+    }
+
+    let until = saturating_add(quiet_since, DRAIN_ABANDONED_AFTER);
+    delete_at(until, hold, plan, input.now)
+}
+
+fn reconcile_open_hold(
+    input: &Input<'_>,
+    hold: &HoldView,
+    observed: &ObservedPod<'_>,
+    plan: &mut Plan,
+) -> Vec<Action> {
+    let spec = &hold.spec;
+    let of_client = client_deadline(
+        &spec.evictor,
+        spec.tainted_by,
+        spec.requested_at,
+        observed.pod.grace_period_seconds,
+    );
+    let node_deadline = earliest(input.node.deadline(), of_client);
+    if let Some((outcome, message)) = end_of_hold(hold, observed, node_deadline, input.now) {
+        return release(hold, observed.pod, outcome, message, input.now);
+    }
+    plan.wake(Some(spec.deadline));
+    plan.wake(node_deadline);
+
+    if spec.reason == HoldReason::Retire {
+        return retire(input, hold, observed);
+    }
+
+    let deletion = delete_if_abandoned(input, hold, observed, plan);
+    if deletion.is_empty() {
+        update_busy_status(hold, observed)
+    } else {
+        deletion
+    }
+}
+
+/// Returns the outcome and the message if the hold ends now.
+fn end_of_hold(
+    hold: &HoldView,
+    observed: &ObservedPod<'_>,
+    node_deadline: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<(Outcome, String)> {
+    let rule = &observed.rule.spec;
+    let name = &rule.name;
+    if hold.spec.reason == HoldReason::Busy && rule.on_busy == OnBusy::Allow {
+        let message = format!("busy rule {name} no longer holds busy pods");
+        return Some((Outcome::NotNeeded, message));
+    }
+    if hold.spec.reason == HoldReason::Retire && rule.on_idle != OnIdle::DeleteOwner {
+        let message = format!("busy rule {name} no longer deletes the owners of idle pods");
+        return Some((Outcome::NotNeeded, message));
+    }
+
+    if node_deadline.is_some_and(|deadline| now >= deadline) {
+        let message = "the pod's node is about to terminate".to_owned();
+        return Some((Outcome::Expired, message));
+    }
+    if let Some(end) = end_of_recovery_hold(hold, observed, now) {
+        return Some(end);
+    }
+    if now < hold.spec.deadline {
+        return None;
+    }
+
+    let message = if awaits_node_removal(hold) {
+        "timed out waiting for the node to be cordoned".to_owned()
+    } else if hold.spec.reason == HoldReason::Retire {
+        "timed out waiting for the deletion of the pod's owner".to_owned()
+    } else {
+        format!("timed out waiting for the job to finish (maxBusy of busy rule {name})")
+    };
+    Some((Outcome::Expired, message))
+}
+
+/// Returns the outcome and the message if the hold of a recovery rule ends now.
+///
+/// A recovery alone does not release the hold before its deadline, because the member can fail again before the client
+/// retries.
+fn end_of_recovery_hold(
+    hold: &HoldView,
+    observed: &ObservedPod<'_>,
+    now: Timestamp,
+) -> Option<(Outcome, String)> {
+    let ObservedPod {
+        rule, pod, verdict, ..
+    } = *observed;
+    if let StateReason::MemberOverdue(member) = &verdict.reason
+        && member
+            .until
+            .is_some_and(|until| until > hold.spec.requested_at)
+    {
+        return Some((Outcome::Expired, describe_state(rule, pod, verdict)));
+    }
+    if !rule.spec.wait_for.is_recovery() || now < hold.spec.deadline {
+        return None;
+    }
+
+    let name = &rule.spec.name;
+    let last_state = if pod.terminating {
+        hold.status.reason.as_str()
+    } else {
+        verdict.state.as_str()
+    };
+    if is_job_finished(last_state) {
+        let message = format!("busy rule {name} no longer waits for a recovery");
+        Some((Outcome::NotNeeded, message))
+    } else {
+        let message = format!("timed out waiting for a recovery (maxBusy of busy rule {name})");
+        Some((Outcome::Expired, message))
+    }
+}
+
+/// Deletes the pod's owner once. The webhook does not authenticate its callers by default, so the node must have a
+/// removal signal.
+///
+/// The object must be the owner that the rule resolves, be namespaced, and have no other unfinished pod that a rule
+/// selects: a hold does not authorize deleting whatever it specifies. Unless the owner is terminating, a hold that
+/// stays pending stops blocking the eviction (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
+fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action> {
+    let (OwnerLookup::Owner(owner), Some(owner_rule)) = (observed.owner, &observed.rule.spec.owner)
+    else {
+        return Vec::new();
+    };
+    let workload = &hold.spec.workload;
+    let kind = GroupKind::new(&workload.group, &workload.kind);
+    let is_resolved_owner = owner_rule.kind == kind && *owner.uid == *workload.uid;
+    let may_delete = is_resolved_owner && !owner.namespace.is_empty() && input.siblings == 0;
+    let is_deleted = hold.status.phase == Phase::Active && !awaits_node_removal(hold);
+    if is_deleted || !may_delete {
+        return Vec::new();
+    }
+
+    let owner_title = format!("{} {}", workload.kind, workload.name);
+    let status = HoldStatus {
+        phase: Phase::Active,
+        reason: "OwnerRetiring".to_owned(),
+        message: format!("waiting for the deletion of {owner_title} to remove the pod"),
+        ..hold.status.clone()
+    };
+    let on_node = node_event(hold, &status.message);
+    if owner.terminating {
+        // Another client deleted the owner, or an earlier reconcile did and then failed to update the hold.
+        return vec![update_hold(hold, status), on_node];
+    }
+
+    if !input.node.has_removal_signal() {
+        return await_node_removal(hold, &owner_title);
+    }
+
+    let deletion = Action::DeleteOwner {
+        kind,
+        owner: ObjectRef {
+            namespace: hold.namespace.clone(),
+            name: workload.name.clone(),
+            uid: workload.uid.clone(),
+            resource_version: String::new(),
+        },
+    };
+    let note = format!(
+        "Deleted {owner_title} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
+        evictor_name(&hold.spec.evictor)
+    );
+    let on_pod = Action::Event(normal_event(
+        observed.pod,
+        "OwnerRetired",
+        "DeleteOwner",
+        note,
+    ));
+    vec![deletion, update_hold(hold, status), on_pod, on_node]
+}
+
+/// Activates a `Retire` hold without deleting the owner, so that the webhook keeps denying the eviction.
+fn await_node_removal(hold: &HoldView, owner_title: &str) -> Vec<Action> {
+    if awaits_node_removal(hold) {
+        return Vec::new();
+    }
+    let status = HoldStatus {
+        phase: Phase::Active,
+        reason: node_removal::AWAITED.to_owned(),
+        message: format!("waiting for the node to be cordoned before {owner_title} is deleted"),
+        ..hold.status.clone()
+    };
+    vec![update_hold(hold, status)]
+}
+
+/// Activates a `Busy` hold, and keeps the pod's state in its status up to date. Only the activation creates Events.
+fn update_busy_status(hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action> {
+    let ObservedPod {
+        rule, pod, verdict, ..
+    } = *observed;
+    let is_active = hold.status.phase == Phase::Active;
+    // The state of a terminating pod does not show whether its job finished.
+    if is_active && pod.terminating && !pod.is_finished() {
+        return Vec::new();
+    }
+
+    let reason = match &verdict.reason {
+        StateReason::NotStarted(_) => "NotStarted",
+        reason if reason.is_unknown() => "Unknown",
+        _ => verdict.state.as_str(),
+    };
+    let is_working = matches!(verdict.state, State::Busy | State::Starting)
+        || matches!(verdict.reason, StateReason::NotStarted(_));
+    let message = if is_working {
+        describe_state(rule, pod, verdict)
+    } else {
+        "the pod is not busy; waiting for the client to retry the eviction".to_owned()
+    };
+    if is_active && hold.status.reason == reason && hold.status.message == message {
+        return Vec::new();
+    }
+
+    let on_node = node_event(hold, &message);
+    let status = HoldStatus {
+        phase: Phase::Active,
+        reason: reason.to_owned(),
+        message,
+        ..hold.status.clone()
+    };
+    let mut sequence = vec![update_hold(hold, status)];
+    if hold.status.phase == Phase::Pending {
+        sequence.push(held_event(hold, pod, reason));
+        if is_working && hold.spec.reason == HoldReason::Busy {
+            sequence.extend(client_timeout_event(hold, observed));
+        }
+        sequence.push(on_node);
+    }
+    sequence
+}
+
+/// Returns the Event that shows a new hold in `kubectl describe pod`.
+fn held_event(hold: &HoldView, pod: &BusyPod, state: &str) -> Action {
+    let evictor = evictor_name(&hold.spec.evictor);
+    let until = format_time(hold.spec.deadline, hold.spec.requested_at);
+    let note = format!(
+        "Holding eviction requested by {evictor} while the pod's state is {state}, until {until} at the latest"
+    );
+    Action::Event(normal_event(pod, "EvictionHeld", "Hold", note))
+}
+
+/// Returns a warning if the eviction client is known to time out before the hold's deadline.
+fn client_timeout_event(hold: &HoldView, observed: &ObservedPod<'_>) -> Option<Action> {
+    let hold_duration = hold.spec.deadline.duration_since(hold.spec.requested_at);
+    let timeout_warning = evictor_timeout_warning(hold.spec.client(), hold_duration)?;
+
+    let awaited = if observed.rule.spec.wait_for.is_recovery() {
+        "recovery"
+    } else {
+        "pod's job"
+    };
+    let note = format!("The drain may time out before the {awaited} finishes: {timeout_warning}");
+    let event = warning_event(observed.pod, "DrainMayNotWait", "Hold", note);
+    Some(Action::Event(event))
+}
+
+/// Returns the Event that shows a new hold in `kubectl describe node`.
+fn node_event(hold: &HoldView, awaited: &str) -> Action {
+    let spec = &hold.spec;
+    let note = format!(
+        "Holding eviction of pod {}/{} until {} at the latest: {awaited}",
+        hold.namespace,
+        spec.victim_name,
+        format_time(spec.deadline, spec.requested_at)
+    );
+    Action::Event(Event::held_on_node(hold, note))
+}
+
+fn evictor_name(evictor: &str) -> &str {
+    if evictor.is_empty() {
+        "an unknown client"
+    } else {
+        evictor
+    }
+}
+
+fn release(
+    hold: &HoldView,
+    pod: &BusyPod,
+    outcome: Outcome,
+    message: String,
+    now: Timestamp,
+) -> Vec<Action> {
+    let note = format!("Hold released: {message}");
+    let event = if outcome.is_failure() {
+        warning_event(pod, "HoldExpired", "Release", note)
+    } else {
+        normal_event(pod, "EvictionReleased", "Release", note)
+    };
+
+    let status = hold.status.released(outcome, message, now);
+    vec![update_hold(hold, status), Action::Event(event)]
+}
+
+fn update_hold(hold: &HoldView, status: HoldStatus) -> Action {
+    Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    }
+}
