@@ -21,8 +21,8 @@ mod stage;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use belay_cache::settings::Settings;
 use belay_busy_rules::expression::{Expression, Inputs};
+use belay_cache::settings::Settings;
 use belay_input::Cluster;
 use belay_manifests::Manifests;
 use belay_resources::config::Config;

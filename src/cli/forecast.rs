@@ -14,8 +14,8 @@ mod tests;
 use std::process::ExitCode;
 
 use belay_forecast::{Forecast, Gap, Severity};
-use belay_messages::ManifestAccount;
 use belay_forecast_report::{github_annotations, markdown, write_screen, write_wide};
+use belay_messages::ManifestAccount;
 use belay_plan_report::html;
 use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;

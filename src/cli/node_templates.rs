@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use belay_input::Source;
-use belay_objects::{Object, Options};
 use belay_messages::WarningReason;
+use belay_objects::{Object, Options};
 use belay_scheduler::builder::SavedNodes;
 use clap::{Args, ValueHint};
 

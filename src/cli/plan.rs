@@ -15,12 +15,12 @@ use belay_input::karpenter_metrics;
 use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
 use belay_plan::{Plan, PlanOptions, Savings};
 use belay_plan_report::html;
-use belay_terminal::page::{HumanReadable, Page};
 use belay_plan_report::plan::{write_screen, write_wide};
 use belay_planner::{plan, savings};
 use belay_resources::ConsolidationPlanStatus;
 use belay_resources::execution::{Execution, RefusedNodePool};
 use belay_scheduler::{Builder, NodePicture};
+use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};

@@ -11,8 +11,8 @@ use belay_forecast::{
     Severity,
 };
 use belay_input::{Cluster, Progress, Source};
-use belay_plan::PlanOptions;
 use belay_messages::Reason;
+use belay_plan::PlanOptions;
 use belay_resources::testing::REQUIRED_KEYS;
 use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
 use belay_testing::TempDir;

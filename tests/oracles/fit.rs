@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_messages::Reason;
 use belay_objects::{FitQuery, Options};
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot, name};
-use belay_messages::Reason;
 use belay_scheduler::fit::{PodFit, fit};
 use serde_json::{Value, json};
 

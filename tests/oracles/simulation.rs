@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use belay_messages::Reason;
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned::cluster;
 use belay_oracles::snapshots::{Recipe, Snapshot};
 use belay_plan::PlanOptions;
-use belay_messages::Reason;
-use belay_scheduler::scheduler::Search;
 use belay_planner::plan;
+use belay_scheduler::scheduler::Search;
 use serde_json::{Value, json};
 
 use crate::chance::chance;

@@ -4,10 +4,10 @@ mod gpus;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_messages::WarningReason;
 use belay_oracles::planned;
 use belay_oracles::snapshots::{FEATURES, Recipe, Snapshot, name};
 use belay_plan::{NewNodeReport, PlanOptions, Savings, Step};
-use belay_messages::WarningReason;
 use belay_planner::savings;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use belay_busy_rules::hints;
 use belay_cache::apply::{patch_held_pod, with_timeout};
 use belay_cache::held_pod::{self, Changes};
 use belay_cache::project::object_ref;
 use belay_cache::rate::TokenBucket;
 use belay_drain::{AbandonedClaims, LiveRuns};
 use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
-use belay_busy_rules::hints;
 use belay_holds::hold::is_in_scope;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
 use k8s_openapi::api::core::v1::Pod;

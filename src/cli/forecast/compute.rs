@@ -11,8 +11,8 @@ use belay_forecast_input::forecaster::Forecaster;
 use belay_forecast_input::input::Input;
 use belay_input::{Cluster, Ignore, Source};
 use belay_manifests::{ChangeSet, Manifests, Purpose};
-use belay_objects::InstanceType;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::InstanceType;
 use belay_scheduler::builder::SavedNodes;
 use jiff::Timestamp;
 

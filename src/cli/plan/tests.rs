@@ -1,9 +1,9 @@
 use std::path::Path;
 
-use belay_plan::MinSavings;
 use belay_messages::Reason;
-use belay_scheduler::scheduler::Search;
+use belay_plan::MinSavings;
 use belay_resources::config::Consolidation;
+use belay_scheduler::scheduler::Search;
 use clap::Parser;
 
 use super::*;

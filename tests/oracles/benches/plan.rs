@@ -11,9 +11,9 @@ use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Snapshot, grid};
 use belay_plan::PlanOptions;
-use belay_scheduler::scheduler::Search;
 use belay_planner::plan;
 use belay_scheduler::Cluster;
+use belay_scheduler::scheduler::Search;
 
 use table::{Table, Times, millis};
 

@@ -14,8 +14,8 @@ use belay_objects::Options;
 use belay_oracles::fragmented::{Family, Fragmented, fragmented};
 use belay_oracles::snapshots::Snapshot;
 use belay_plan::{HourlyPrice, PlanOptions};
-use belay_scheduler::scheduler::Search;
 use belay_planner::savings;
+use belay_scheduler::scheduler::Search;
 
 use table::Table;
 

@@ -45,9 +45,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use belay_messages::Warning;
 pub use belay_objects::RelatedKind;
 use belay_objects::{KarpenterMetrics, Kind, Object, Pod, ReplicaEncoder};
-use belay_messages::Warning;
 
 use self::documents::Collector;
 use self::error::LineError;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_objects::{InputContext, InputSource, Kind, Options};
 use belay_messages::Unread;
+use belay_objects::{InputContext, InputSource, Kind, Options};
 
 use super::warnings::InputWarning;
 use super::{Cluster, InputInfo, UnreadKind};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use belay_messages::wording::and_more;
-use belay_objects::{Kind, RelatedKind};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Kind, RelatedKind};
 use serde::{Deserialize, Serialize};
 
 use super::error::LineError;

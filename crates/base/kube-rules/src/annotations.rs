@@ -16,6 +16,9 @@ pub const MIRROR: &str = "kubernetes.io/config.mirror";
 /// Pod annotation that orders a ReplicaSet's scale-down. Karpenter also reads it.
 pub const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
+/// Pod annotation read by the descheduler (`pkg/framework/plugins/defaultevictor`), which ignores the value.
+pub const PREFER_NO_EVICTION: &str = "descheduler.alpha.kubernetes.io/prefer-no-eviction";
+
 /// Node annotation that marks a finished command, if the provider does not let Belay remove
 /// [`crate::labels::REPLACEMENT`].
 pub const REPLACEMENT_FINISHED: &str = "belay.dev/replacement-finished";

@@ -28,6 +28,15 @@ pub const CONTROL_PLANE: [&str; 4] = [
     ETCD_ROLE,
 ];
 
+/// The label of a busy pod, for kured's `--blocking-pod-selector`, a PodDisruptionBudget or users.
+pub const BUSY_LABEL: &str = "belay.dev/busy";
+
+/// Pod label read by CAST AI.
+pub const REMOVAL_DISABLED: &str = "autoscaling.cast.ai/removal-disabled";
+
+/// Pod label read by Spot Ocean.
+pub const RESTRICT_SCALE_DOWN: &str = "spotinst.io/restrict-scale-down";
+
 /// Returns the labels of the nodes whose reboot stops a part of the control plane. MicroK8s runs that on its ordinary
 /// nodes by default, so plans and deletion costs ignore its label.
 pub fn control_plane_members() -> impl Iterator<Item = &'static str> + Clone {

@@ -3,7 +3,6 @@
 //!
 //! This crate depends on neither of them. Like them, it uses no client, runtime, clock or randomness.
 
-pub mod object;
 pub mod annotations;
 pub mod api_versions;
 pub mod do_not_disrupt;
@@ -13,9 +12,11 @@ pub mod eviction;
 mod int_or_percent;
 pub mod labels;
 pub mod managers;
+mod moment;
 pub mod names;
 pub mod node_group;
 pub mod node_pool;
+pub mod object;
 pub mod operators;
 pub mod phase;
 pub mod pod_disruption_budget;
@@ -26,4 +27,5 @@ pub mod taints;
 pub mod workload;
 
 pub use int_or_percent::IntOrPercent;
+pub use moment::Moment;
 pub use phase::PodPhase;

@@ -1,6 +1,7 @@
 //! Determines which pool a node belongs to.
 
 use crate::labels::{AKS_AGENT_POOL, EKS_NODE_GROUP, EKSCTL_NODE_GROUP, GKE_NODE_POOL};
+use crate::names;
 
 /// Node label that contains the name of the Karpenter NodePool.
 pub const KARPENTER: &str = "karpenter.sh/nodepool";
@@ -20,6 +21,16 @@ pub fn from_labels<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a st
     std::iter::once(KARPENTER)
         .chain(GROUPS)
         .find_map(|key| label(key).filter(|name| !name.is_empty()))
+}
+
+/// Returns whether an entry of `deletionCost.nodePools` could match any node.
+pub fn is_pool_selector(entry: &str) -> bool {
+    let is_pattern = |pattern: &str| names::is_label_value(&pattern.replace('*', "x"));
+    let is_label = |term: &str| {
+        term.split_once('=')
+            .is_some_and(|(key, value)| names::is_label_key(key) && is_pattern(value))
+    };
+    !entry.is_empty() && (is_pattern(entry) || entry.split(',').all(is_label))
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_input::parsing::{UnreadFile, is_harmless_kind};
 use belay_messages::wording::abbreviated_list;
-use belay_objects::{ConfigMapAddresses, Object};
 use belay_messages::{ManifestAccount, NotChecked, Warning};
+use belay_objects::{ConfigMapAddresses, Object};
 
 pub(crate) use self::cron_job::CronJob;
 use crate::account::{self, Omission};

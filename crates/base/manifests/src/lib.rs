@@ -25,8 +25,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 pub use belay_input::parsing::Purpose;
 use belay_input::parsing::{ManifestFiles, ManifestSource, UnreadFile};
 use belay_input::{Ignore, ReadError, Source};
-use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
 use belay_messages::Warning;
+use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
 use thiserror::Error;
 
 use self::account::Omission;

@@ -15,10 +15,10 @@ use belay_input::parsing::{
     FromManifest, LineError, Malformed, ObjectType, Syntax, TypeMeta, is_unrelated_data, read_yaml,
 };
 use belay_kube_rules::api_versions::{APPS_V1, BATCH_V1};
+use belay_messages::NotChecked;
 use belay_objects::{
     AppliedFields, ConfigMapAddresses, Object, RelatedKind, RelatedObject, ScalerSpec,
 };
-use belay_messages::NotChecked;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 

@@ -27,8 +27,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use belay_input::{Cause, Cluster};
 use belay_kube_rules::api_versions::POLICY_V1BETA1;
 use belay_messages::wording::abbreviated_list;
-use belay_objects::{AppliedFields, Change, Kind, ManifestChanges, Object, Pod};
 use belay_messages::{ManifestAccount, Warning, WarningReason};
+use belay_objects::{AppliedFields, Change, Kind, ManifestChanges, Object, Pod};
 use jiff::Timestamp;
 use thiserror::Error;
 

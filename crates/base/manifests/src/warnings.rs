@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_input::parsing::MAX_NAMES_PER_WARNING;
 use belay_messages::wording::list_at_most;
-use belay_objects::Object;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Object;
 
 use crate::limits::MAX_LISTED;
 use crate::manifest_object::{Content, Manifest, ManifestId};

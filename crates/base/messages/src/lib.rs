@@ -1,6 +1,11 @@
-pub mod manifest_account;
-pub mod unread;
-pub mod warning;
-pub mod reason;
+mod manifest_account;
+mod reason;
 pub mod shell;
+mod unread;
+mod warning;
 pub mod wording;
+
+pub use manifest_account::{ManifestAccount, NotChecked};
+pub use reason::{Because, Reason, ReasonDetail};
+pub use unread::Unread;
+pub use warning::{Warning, WarningReason};

@@ -1,2 +1,2 @@
-pub mod words;
 pub mod page;
+pub mod words;

@@ -3,12 +3,11 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-pub(crate) use belay_messages::wording::counted;
+use belay_messages::wording::counted;
 use belay_messages::wording::{MAX_SHOWN, list_at_most, with_omitted};
 use belay_messages::{Unread, Warning};
-use belay_scheduler::template::{AllocatedDevice, Unpredictable};
 
-use super::page::{Page, Row, Tone};
+use super::page::{Page, Row};
 
 /// Fewer names are shown if together they would exceed this width. An EKS node name has about 40 characters.
 const NAMES_WIDTH: usize = 48;
@@ -17,7 +16,7 @@ const NAMES_WIDTH: usize = 48;
 pub const MAX_ROWS: usize = 20;
 
 /// Formats a number with thousands separators.
-pub(crate) fn number(count: usize) -> String {
+pub fn number(count: usize) -> String {
     let digits = count.to_string();
     let mut text = String::new();
     for (index, digit) in digits.char_indices() {
@@ -56,7 +55,7 @@ pub fn grouped<T, K: Clone + Eq + Hash>(
 }
 
 /// Returns the number of items in the groups after the first `shown` groups.
-pub(crate) fn omitted_members<K, T>(groups: &[(K, Vec<T>)], shown: usize) -> usize {
+pub fn omitted_members<K, T>(groups: &[(K, Vec<T>)], shown: usize) -> usize {
     groups
         .iter()
         .skip(shown)
@@ -87,20 +86,8 @@ pub fn write_omitted_count(page: &mut Page, count: usize, noun: &str) {
     }
 }
 
-/// Formats a pod's devices, grouped by claim.
-pub fn devices(all: &[AllocatedDevice]) -> String {
-    let mut claims = Vec::new();
-    for ((claim, is_admin), devices) in grouped(all, |device| (&device.claim, device.admin_access))
-    {
-        let names = list_within_width(devices.iter().map(|device| &*device.device).collect());
-        let access = if is_admin { " (admin access)" } else { "" };
-        claims.push(format!("claim {claim}: {names}{access}"));
-    }
-    claims.join("; ")
-}
-
 /// Writes the warnings. Many warnings with one reason do not displace the other reasons.
-pub(crate) fn warnings(page: &mut Page, all: &[Warning]) {
+pub fn warnings(page: &mut Page, all: &[Warning]) {
     if all.is_empty() {
         return;
     }
@@ -113,47 +100,6 @@ pub(crate) fn warnings(page: &mut Page, all: &[Warning]) {
         }
         write_omitted_count(page, group.len().saturating_sub(MAX_ROWS), "warning");
     }
-}
-
-/// Writes what cannot be predicted about new nodes.
-pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
-    if all.is_empty() {
-        return;
-    }
-
-    let groups = grouped(all, |entry| {
-        let message = without_name(&entry.message, entry.pod.as_deref().unwrap_or_default());
-        (entry.reason, &entry.node_pool, &entry.claim, message)
-    });
-    let rows: Vec<Row> = groups
-        .iter()
-        .take(MAX_ROWS)
-        .filter_map(|(_, group)| unpredictable_row(group))
-        .collect();
-
-    page.gap();
-    page.heading("Cannot be predicted for new nodes", "");
-    page.table(&["POD", "POOL", "REASON"], "MESSAGE", &rows);
-    write_omitted_count(page, omitted_members(&groups, MAX_ROWS), "case");
-}
-
-/// Describes a group by its first entry.
-fn unpredictable_row(group: &[&Unpredictable]) -> Option<Row> {
-    let first = group.first()?;
-    let pods = first
-        .pod
-        .as_deref()
-        .map_or("-".to_owned(), |pod| first_and_count(pod, group.len()));
-    let pool = first.node_pool.as_deref().unwrap_or("-");
-    let note = match &first.claim {
-        Some(claim) if !first.message.contains(&format!("claim {claim}")) => {
-            format!("claim {claim}: {}", first.message)
-        }
-        _ => first.message.clone(),
-    };
-
-    let row = Row::new([&*pods, pool, first.reason.as_str()]);
-    Some(row.note(note).with_tone(2, Tone::Waiting))
 }
 
 /// Formats the first of `count` names, such as `web-1 and 2 more`.

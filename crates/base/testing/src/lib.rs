@@ -8,9 +8,14 @@
 
 pub mod chance;
 pub mod generated;
+mod properties;
+mod time;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
+
+pub use properties::runner;
+pub use time::{START, after};
 
 /// Returns the root directory of the repository.
 pub fn repository() -> &'static Path {

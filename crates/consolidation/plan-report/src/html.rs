@@ -14,17 +14,13 @@ mod unchanged;
 mod tests;
 
 use askama::Template;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use belay_plan::{NodeVerdict, Plan, Savings};
+use belay_html::{STYLE, sha256};
 use belay_messages::Warning;
+use belay_plan::{NodeVerdict, Plan, Savings};
 use belay_scheduler::NodePicture;
-use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 
 use crate::overview::{self, Finding, Headline, Outlook};
 use stage::NodeStates;
-
-pub use belay_forecast_report::html::{StartPage, forecast_page};
 
 /// The maximum number of rows in the table of steps.
 const MAX_LISTED_STEPS: usize = 12;
@@ -62,7 +58,7 @@ struct Page<'a> {
 pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
     let savings = &*overview::presentable(savings);
     let (warnings, minor_warnings) = overview::split_warnings(savings);
-    let style = format!("{}{}", include_str!("../../../base/html/src/style.css"), bar::widths());
+    let style = format!("{STYLE}{}", bar::widths());
 
     let all_steps = &savings.target.steps;
     let (listed, omitted) = all_steps.split_at(all_steps.len().min(MAX_LISTED_STEPS));
@@ -98,12 +94,4 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
         kept: overview::by_reason(savings.nodes.iter()),
     };
     page.render()
-}
-
-/// Returns the digest in Base64. It uses the TLS library's SHA-256, because the binary has no other.
-fn sha256(text: &str) -> String {
-    let suite = TLS13_AES_128_GCM_SHA256.tls13();
-    suite
-        .map(|suite| STANDARD.encode(suite.common.hash_provider.hash(text.as_bytes())))
-        .unwrap_or_default()
 }

@@ -4,9 +4,11 @@ mod kept;
 
 use std::borrow::Cow;
 
-use belay_plan::{AutoscalerVerdict, BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, Savings, Step};
-use belay_scheduler::model::PriceSource;
 use belay_messages::{Reason, Warning, WarningReason};
+use belay_plan::{
+    AutoscalerVerdict, BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, Savings, Step,
+};
+use belay_scheduler::model::PriceSource;
 
 use crate::money::{HOURS_PER_MONTH, monthly};
 use belay_messages::wording::counted;

@@ -10,8 +10,8 @@ mod tests;
 pub use screen::write_screen;
 pub use wide::write_wide;
 
-use belay_plan::Savings;
 use belay_messages::Warning;
+use belay_plan::Savings;
 
 use crate::overview::{Finding, Headline};
 use belay_terminal::page::Page;

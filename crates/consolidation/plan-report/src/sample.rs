@@ -1,9 +1,12 @@
 //! A small cluster and plan that use every feature of the text and the page.
 
-use belay_objects::Quantity;
-use belay_plan::{AutoscalerVerdict, BlockerReport, Change, HourlyPrice, LaneBudget, LaneReport, LaneResult, Move, NewNodeReport, NodeVerdict, Obstacle, Plan, PlanVerdict, Prices, Savings, Step, Target};
-use belay_scheduler::model::PriceSource;
 use belay_messages::{Reason, Unread, Warning, WarningReason};
+use belay_objects::Quantity;
+use belay_plan::{
+    AutoscalerVerdict, BlockerReport, Change, HourlyPrice, LaneBudget, LaneReport, LaneResult,
+    Move, NewNodeReport, NodeVerdict, Obstacle, Plan, PlanVerdict, Prices, Savings, Step, Target,
+};
+use belay_scheduler::model::PriceSource;
 use belay_scheduler::{Amounts, NodePicture, PodPicture};
 
 /// A pod's name, its millicores and its MiB.

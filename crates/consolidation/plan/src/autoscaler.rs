@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use belay_messages::reason::Reason;
+use belay_messages::Reason;
 
 /// What the cluster's own autoscaler will do with a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]

@@ -14,21 +14,15 @@ mod savings;
 
 pub use autoscaler::AutoscalerVerdict;
 pub use hourly_price::HourlyPrice;
-pub use belay_messages::manifest_account::{ManifestAccount, NotChecked};
 pub use min_savings::MinSavings;
 pub use namespaces::{NamespaceExclusion, NamespaceExclusions};
 pub use options::{Coverage, PlanOptions, ZoneBudget};
-pub use belay_scheduler::scheduler::{Destinations, Isolation, Search};
 pub use plan::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan,
     ReplacementReport,
 };
 pub use pools::{KeptBy, NodeOutcome, PoolSummary, Tally};
-pub use belay_scheduler::model::PriceSource;
 pub use prices::Prices;
-pub use belay_messages::reason::{Because, Reason, ReasonDetail};
 pub use savings::{
     BlockerReport, Change, NewNodeReport, NodeVerdict, PlanVerdict, Savings, Step, Target,
 };
-pub use belay_messages::unread::Unread;
-pub use belay_messages::warning::{Warning, WarningReason};

@@ -2,6 +2,7 @@
 
 use crate::min_savings::MinSavings;
 use crate::namespaces::NamespaceExclusions;
+use belay_scheduler::scheduler::{Destinations, Isolation, PlacementLimits, Search};
 
 /// Planner options. The defaults match the configuration file's defaults.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -59,6 +60,19 @@ impl PlanOptions {
     }
 }
 
+impl From<&PlanOptions> for PlacementLimits {
+    fn from(options: &PlanOptions) -> Self {
+        Self {
+            destinations: options.destinations,
+            isolation: options.isolation,
+            search: options.search,
+            is_executed: options.is_executed,
+            splits_shared_disks: options.splits_shared_disks,
+            only_deletes: options.only_deletes,
+        }
+    }
+}
+
 /// The way candidates are grouped into lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Coverage {
@@ -73,16 +87,6 @@ pub enum Coverage {
     Hybrid,
 }
 
-/// The search strategy for a lane.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Search {
-    /// Tries every set that the search generates.
-    #[default]
-    Full,
-    /// Tries only the sets that Karpenter would try.
-    Prefixes,
-}
-
 /// A limit on the nodes that can be disrupted concurrently in one zone of a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneBudget {
@@ -91,26 +95,4 @@ pub struct ZoneBudget {
     pub zone: Option<String>,
     /// A number or a percentage.
     pub nodes: String,
-}
-
-/// The pools and zones in which a replacement node can be launched.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// Any pool.
-    #[default]
-    None,
-    /// The pool of a removed node.
-    NodePoolStrict,
-    /// The pool and zone of a removed node.
-    NodePoolAzStrict,
-}
-
-/// The nodes that pods can move to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Destinations {
-    /// Any node in the cluster.
-    #[default]
-    Cluster,
-    /// Only nodes in the pod's current pool.
-    NodePool,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use belay_messages::reason::Reason;
+use belay_messages::Reason;
 
 /// The plan's result for one pool.
 #[derive(Clone, Debug, Default, PartialEq)]

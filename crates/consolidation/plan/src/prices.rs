@@ -1,5 +1,6 @@
 //! The origin of prices.
 
+use belay_scheduler::model::PriceSource;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -12,19 +13,4 @@ pub struct Prices {
     pub sources: Vec<PriceSource>,
     /// Human-readable description of the origins.
     pub message: String,
-}
-
-/// Origin of a node's price.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-pub enum PriceSource {
-    /// The file given by `--prices` or `--instance-types`.
-    File,
-    /// Karpenter's metrics.
-    KarpenterMetrics,
-    /// The node's `eks-node-viewer/instance-price` label.
-    NodeLabel,
-    /// The built-in AWS on-demand list prices.
-    ListPrice,
-    /// An estimate from the node's CPU, memory and GPUs.
-    Estimate,
 }

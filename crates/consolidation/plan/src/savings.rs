@@ -6,10 +6,10 @@ use serde::Serialize;
 use crate::autoscaler::AutoscalerVerdict;
 use crate::hourly_price::HourlyPrice;
 use crate::plan::Move;
-use belay_scheduler::model::PriceSource;
 use crate::prices::Prices;
-use belay_messages::reason::Reason;
-use belay_messages::warning::Warning;
+use belay_messages::Reason;
+use belay_messages::Warning;
+use belay_scheduler::model::PriceSource;
 
 /// How much the cluster could save, how to get there, and what blocks further savings.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

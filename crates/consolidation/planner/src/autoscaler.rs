@@ -10,8 +10,8 @@ mod utilization;
 
 use std::collections::BTreeMap;
 
-use belay_plan::AutoscalerVerdict;
 use belay_messages::Warning;
+use belay_plan::AutoscalerVerdict;
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use belay_kube_rules::labels::{CAPACITY_TYPE, ZONE};
-use belay_plan::{CommandReport, Excluded, HourlyPrice, LaneBudget, LaneReport, LaneResult, Obstacle, Plan, ReplacementReport};
 use belay_messages::Reason;
+use belay_plan::{
+    CommandReport, Excluded, HourlyPrice, LaneBudget, LaneReport, LaneResult, Obstacle, Plan,
+    ReplacementReport,
+};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::model::requirement::Requirement;

@@ -13,9 +13,9 @@ pub use other_steps::OtherSteps;
 pub use pacing::{pool_load, settling_pools};
 pub use placement::{Placement, StartedStep, place};
 
+use belay_messages::{Reason, Unread};
 use belay_objects::Object;
 use belay_plan::PlanOptions;
-use belay_messages::{Reason, Unread};
 use belay_scheduler::ids::{NodeId, PodId, PoolId};
 use belay_scheduler::model::Cluster;
 use belay_scheduler::model::offers::Template;

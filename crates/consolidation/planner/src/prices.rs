@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_messages::wording::{MAX_SHOWN, counted};
+use belay_messages::{Warning, WarningReason};
 use belay_objects::sizes::Size;
 use belay_objects::{InstanceType, Setting};
-use belay_scheduler::model::PriceSource;
 use belay_plan::Prices;
-use belay_messages::{Warning, WarningReason};
+use belay_scheduler::model::PriceSource;
 use belay_scheduler::model::prices::{self, Location, ON_DEMAND, SPOT, SPOT_SHARE, list};
 use belay_scheduler::model::{Cluster, Node};
 

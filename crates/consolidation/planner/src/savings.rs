@@ -20,9 +20,11 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_kube_rules::managers::is_system_namespace;
-use belay_objects::Options;
-use belay_plan::{AutoscalerVerdict, BlockerReport, Change, HourlyPrice, PlanOptions, Savings, Step, Target};
 use belay_messages::Warning;
+use belay_objects::Options;
+use belay_plan::{
+    AutoscalerVerdict, BlockerReport, Change, HourlyPrice, PlanOptions, Savings, Step, Target,
+};
 use belay_scheduler::assessment::unusable_input;
 use belay_scheduler::builder::{Builder, Projection};
 use belay_scheduler::ids::NodeId;

@@ -12,8 +12,8 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use belay_scheduler::scheduler::Search;
 use belay_scheduler::ids::{NodeId, PoolId};
+use belay_scheduler::scheduler::Search;
 
 use super::balanced;
 use super::command::{Command, Score};

@@ -1,5 +1,5 @@
-use belay_plan::{Coverage, HourlyPrice, LaneReport, Plan, PlanOptions};
 use belay_messages::Reason;
+use belay_plan::{Coverage, HourlyPrice, LaneReport, Plan, PlanOptions};
 use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::Scene;
 use serde_json::json;

@@ -22,7 +22,6 @@ pub mod termination;
 mod tests;
 
 use belay_busy_rules::hints;
-use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_holds::node_removal::PREEMPTION_SCHEDULED;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
@@ -31,6 +30,7 @@ use belay_holds::policy::{
     PolicyView, Settings, stateful_set_annotation_error,
 };
 use belay_holds::view::ObjectRef;
+use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef,
 };

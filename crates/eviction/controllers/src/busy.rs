@@ -11,10 +11,10 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_holds::action::Action;
 use belay_busy_rules::State;
 use belay_busy_rules::reconcile;
 use belay_busy_rules::reconcile::{ControllerMemory, Input, NodeDrain, Plan};
+use belay_holds::action::Action;
 use belay_holds::ownership::MANAGED_ANNOTATION;
 use belay_holds::view::hold::HoldStatus;
 use jiff::{SignedDuration, Timestamp};

@@ -11,15 +11,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_holds::action::Action;
 use belay_busy_rules::eviction as busy_eviction;
-use belay_kube_rules::Moment;
+use belay_holds::action::Action;
 use belay_holds::eviction::{self, EvictionOutcome};
 use belay_holds::hold;
 use belay_holds::lifecycle::{
     EvictionAnswer, EvictionView, Input, Plan, has_begun, respond, withdrawn,
 };
 use belay_holds::view::hold::HoldView;
+use belay_kube_rules::Moment;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 

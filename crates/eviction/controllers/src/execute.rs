@@ -28,7 +28,9 @@ use belay_cache::apply::plans::ensure;
 use belay_cache::apply::{ApplyError, belay_patch_params, commands};
 use belay_cache::clock::Clock;
 use belay_cache::live::commands::recorded_state;
-use belay_execute_steps::{Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step};
+use belay_execute_steps::{
+    Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step,
+};
 use belay_objects::Kind;
 use belay_plan::PlanOptions;
 use belay_planner::NextStep;

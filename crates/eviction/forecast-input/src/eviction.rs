@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use belay_busy_rules::eviction as busy_eviction;
 use belay_cache::cache::index::Index;
 use belay_cache::settings::Settings;
-use belay_busy_rules::eviction as busy_eviction;
-use belay_kube_rules::Moment;
 use belay_holds::eviction::{self, BusyRuleResult, EvictionOutcome};
 use belay_holds::hold;
+use belay_kube_rules::Moment;
 use jiff::Timestamp;
 
 /// Returns the outcome of a drain's eviction request at `now`, without the webhook's checks for a pinned pod and for a

@@ -39,9 +39,9 @@ use belay_holds::policy::evictor_matches;
 use belay_input::{Cluster, PART_OF_LABEL, Related};
 use belay_kube_rules::PodPhase;
 use belay_kube_rules::duration::{grace_period, saturating_seconds};
+use belay_messages::Warning;
 use belay_objects::autoscaler_flags::karpenter_minor;
 use belay_objects::{EvictionHold, Object, Pod, RelatedKind, ServiceRef};
-use belay_messages::Warning;
 use belay_scheduler::Builder;
 use jiff::Timestamp;
 

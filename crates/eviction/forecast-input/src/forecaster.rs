@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use belay_forecast::{BelayState, Facts, Forecast, NodeSelection, Query};
 use belay_input::{Cluster, InputInfo};
 use belay_manifests::ChangeSet;
-use belay_objects::{Change, Kind, RelatedKind};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Change, Kind, RelatedKind};
 use jiff::Timestamp;
 
 use crate::forecast::installation::Installation;

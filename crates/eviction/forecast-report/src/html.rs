@@ -6,13 +6,15 @@ mod tests;
 mod timeline;
 mod workloads;
 
+use std::sync::LazyLock;
+
 use askama::Template;
 use belay_forecast::{Finding, Forecast, NodeResult, Severity};
-use belay_messages::wording::list_at_most;
 use belay_messages::Warning;
+use belay_messages::wording::list_at_most;
 
-use belay_html::sha256;
 use crate::{handovers, summary};
+use belay_html::sha256;
 use belay_terminal::page::Tone;
 pub use start_page::StartPage;
 
@@ -22,10 +24,8 @@ const MAX_PODS: usize = 5000;
 /// The maximum number of blocked nodes that are listed above the blockers.
 const MAX_BLOCKED_NODES: usize = 20;
 
-const STYLE: &str = concat!(
-    include_str!("../../../base/html/src/style.css"),
-    include_str!("html/style.css")
-);
+static STYLE: LazyLock<String> =
+    LazyLock::new(|| [belay_html::STYLE, include_str!("html/style.css")].concat());
 
 /// The values that `templates/forecast.html` shows.
 #[derive(Template)]
@@ -65,8 +65,8 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
     };
 
     let page = Page {
-        style: STYLE,
-        style_digest: sha256(STYLE),
+        style: &STYLE,
+        style_digest: sha256(&STYLE),
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
         overview,

@@ -1,14 +1,14 @@
 //! Text output of `belay forecast`: the verdict, the findings with their fixes, the warnings, and the assumptions.
 
-pub mod html;
-pub(crate) mod findings;
+mod findings;
 mod github;
-pub(crate) mod handovers;
+mod handovers;
+pub mod html;
 mod markdown;
 #[cfg(test)]
-pub(crate) mod sample;
+mod sample;
 mod screen;
-pub(crate) mod summary;
+mod summary;
 #[cfg(test)]
 mod tests;
 

@@ -4,8 +4,8 @@ use belay_forecast::Forecast;
 
 use super::findings::{Detail, Entry, sections};
 use super::{handovers, summary};
-use belay_terminal::page::escape_invisible;
 use belay_messages::wording::counted;
+use belay_terminal::page::escape_invisible;
 
 /// GitHub rejects a comment of more than 65,536 characters.
 const MAX_BYTES: usize = 60_000;

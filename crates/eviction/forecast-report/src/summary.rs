@@ -10,8 +10,8 @@ use belay_forecast::{
 use belay_messages::wording::not_checked;
 use belay_messages::{ManifestAccount, Warning};
 
-use belay_terminal::page::Tone;
 use belay_messages::wording::counted;
+use belay_terminal::page::Tone;
 use belay_terminal::words::{grouped, list_within_width};
 
 pub(crate) fn is_outage(forecast: &Forecast) -> bool {

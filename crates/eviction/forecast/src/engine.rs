@@ -4,8 +4,8 @@ use std::panic::resume_unwind;
 use std::sync::mpsc;
 use std::thread;
 
-use belay_objects::Options;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Options;
 use belay_scheduler::Builder;
 use belay_scheduler::drain::{DrainModel, NotFound, label_matcher};
 use jiff::Timestamp;

@@ -6,8 +6,8 @@ use belay_holds::order::LastPod;
 use belay_holds::policy::Mode;
 use belay_kube_rules::managers::{Manager, ManagerKind};
 use belay_kube_rules::operators::{Operator, Role};
-use belay_objects::{LabelSelector, PodTarget, RelatedKind, ServiceRef, VmEviction};
 use belay_messages::Warning;
+use belay_objects::{LabelSelector, PodTarget, RelatedKind, ServiceRef, VmEviction};
 use belay_scheduler::fit::Setback;
 
 use crate::report::{BelayState, FindingReason, MissingPods, WorkloadId};

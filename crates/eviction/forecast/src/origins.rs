@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use belay_objects::Change;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Change;
 
 use crate::baseline::Baseline;
 use crate::findings::SHORTAGES;

@@ -258,7 +258,7 @@ pub struct Event {
 
 impl Event {
     /// Returns the Event that shows a new hold in `kubectl describe node`.
-    pub(crate) fn held_on_node(hold: &HoldView, note: String) -> Self {
+    pub fn held_on_node(hold: &HoldView, note: String) -> Self {
         // The field path keeps the Events of different pods separate.
         let field = format!("pods[{}/{}]", hold.namespace, hold.spec.victim_name);
         Self {

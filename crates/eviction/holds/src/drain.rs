@@ -11,6 +11,7 @@ use crate::evictors::ScaleUpExemption;
 use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome};
+use belay_kube_rules::Moment;
 
 /// The default `abandonAfter`. If a client pauses for longer, each of its attempts is a new drain, and none reaches its
 /// deadline. [`HoldView::abandon_after`] extends it for the clients that are known to do so.
@@ -18,15 +19,6 @@ pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
 
 /// The API truncates times to whole seconds, so a request can be up to this much later than recorded.
 const TIMESTAMP_PRECISION: SignedDuration = SignedDuration::from_secs(1);
-
-/// A point in time on two clocks. Wall time can be compared with times that other replicas wrote. Uptime is monotonic,
-/// so setting the wall clock back cannot extend a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
-    pub wall: Timestamp,
-    /// Monotonic time since the process started.
-    pub uptime: Duration,
-}
 
 /// A webhook replica's in-memory state for a pod that it held. State that must outlive the process is in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

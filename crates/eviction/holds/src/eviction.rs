@@ -8,6 +8,7 @@
 //! 3. Whether the cache is stale ([`crate::hold::stale_cache`]). Only the webhook checks this.
 //! 4. A dry run is allowed, and reports the result of the other checks. None of them stores state for a dry run.
 
+pub mod busy;
 #[cfg(test)]
 mod tests;
 

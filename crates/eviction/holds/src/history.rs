@@ -19,11 +19,7 @@ pub const CACHED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 /// Returns the next write for a completed hold, and when it is due. The hold of an existing pod is not archived, because
 /// the pod's next hold has the same name and must replace it.
-pub(crate) fn next_write(
-    hold: &HoldView,
-    pod_exists: bool,
-    ttl: SignedDuration,
-) -> (Timestamp, Action) {
+pub fn next_write(hold: &HoldView, pod_exists: bool, ttl: SignedDuration) -> (Timestamp, Action) {
     let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
     let after = |duration| {
         completed_at

@@ -22,7 +22,6 @@ use jiff::{SignedDuration, Timestamp};
 use crate::answer::{Allowed, Answer, Held};
 use crate::drain;
 use crate::drain::{Drain, LocalHoldState};
-use belay_kube_rules::Moment;
 use crate::evictors::{self, Evictor};
 use crate::handover::awaited::Awaited;
 use crate::handover::{Situation, Workload, default_policy, method, scale, situation, step, wait};
@@ -32,6 +31,7 @@ use crate::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
 };
 use crate::view::{PodPhase, PodView, Strategy};
+use belay_kube_rules::Moment;
 
 /// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.
 ///

@@ -8,7 +8,6 @@
 //! and [`handover::reconcile`] returns the writes. For a Restart handover, both get the workload's state from
 //! [`handover::situation`], so they apply the same rule to decide whether a replacement is serving.
 
-pub mod scale_down;
 pub mod action;
 pub mod answer;
 mod client_order;
@@ -30,6 +29,7 @@ pub mod policy_status;
 pub mod pre_stop;
 pub mod probe;
 pub mod removers;
+pub mod scale_down;
 pub mod standby;
 pub mod topology_spread;
 pub mod view;

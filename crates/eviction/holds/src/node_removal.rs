@@ -32,7 +32,7 @@ use crate::evictors::{self, Evictor};
 use crate::view::{NodeView, PodView, Preemption};
 
 /// The reason of a hold that waits for a removal signal on its pod's node.
-pub(crate) const AWAITED: &str = "AwaitingNodeRemoval";
+pub const AWAITED: &str = "AwaitingNodeRemoval";
 
 /// A termination this long before the first signal is that of an earlier node with the same name. Events last an hour.
 const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);

@@ -294,7 +294,7 @@ impl Outcome {
         patch
     }
 
-    pub(crate) fn write(&mut self, key: &Key, value: &str) {
+    pub fn write(&mut self, key: &Key, value: &str) {
         self.changes.insert(key.clone(), Some(value.to_owned()));
         self.record.insert(key.clone(), value.to_owned());
     }

@@ -23,7 +23,6 @@ use jiff::Timestamp;
 
 use crate::answer::{Allowed, Answer, Held};
 use crate::eviction::busy::{PassReason, Step};
-use belay_kube_rules::Moment;
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
 use crate::evictors;
 use crate::hold::{self, Facts, Request, Rules};
@@ -31,6 +30,7 @@ use crate::node_removal::{NodeRemoval, client_deadline, earlier};
 use crate::order::{Activity, Cause, ClientOrder, LastPod};
 use crate::policy::Unsupported;
 use crate::view::{PodView, Strategy};
+use belay_kube_rules::Moment;
 
 /// How long a pinned pod waits for pods that have no EvictionHold. A client that evicts one pod at a time, or only some
 /// pods, does not request their eviction until the pinned pod is gone.

@@ -1,4 +1,4 @@
-//! Applies [the order of a scale-down](belay_kube_rules::scale_down) to the pods of the cost controller.
+//! Applies [the order of a scale-down](belay_kube_rules::scale_down) to cached pods.
 
 use belay_kube_rules::scale_down;
 use jiff::Timestamp;
@@ -34,6 +34,3 @@ fn with_cost(pod: &CostPod, cost: i32) -> scale_down::Pod<'_> {
         created: pod.created,
     }
 }
-
-#[cfg(test)]
-mod tests;

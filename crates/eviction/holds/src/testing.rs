@@ -8,8 +8,7 @@ mod kubernetes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::{SignedDuration, Timestamp};
-use proptest::test_runner::{Config, RngSeed};
+use jiff::Timestamp;
 
 use crate::action::Action;
 use crate::handover::plan::{Input, Outlook, Plan};
@@ -25,13 +24,7 @@ use crate::view::{
     DeploymentStatus, DeploymentView, DoNotDisruptValue, HoldMark, IntOrPercent, PodPhase, PodView,
     ReplicaSetView, ScaleDownMark, Strategy,
 };
-
-/// The time at which every test starts: 2026-11-30 14:00:00Z.
-pub(crate) const START: Timestamp = Timestamp::constant(1_796_047_200, 0);
-
-pub(crate) fn after(seconds: i64) -> Timestamp {
-    START + SignedDuration::from_secs(seconds)
-}
+use belay_testing::{START, after};
 
 pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
     DeploymentView {
@@ -166,17 +159,6 @@ pub(crate) fn workload<'a>(
         unreachable_nodes: BTreeSet::new(),
         budget: BudgetEffect::None,
         last_failure_at: None,
-    }
-}
-
-/// Returns a proptest configuration with a fixed seed, so that failures are reproducible. To run more and different
-/// cases: `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-holds`. A history that violates an invariant
-/// becomes a named test in `model/regressions.rs`, so no seed file is kept.
-pub(crate) fn runner(cases: u32) -> Config {
-    Config {
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1),
-        ..Config::with_cases(cases)
     }
 }
 

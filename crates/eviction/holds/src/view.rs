@@ -27,11 +27,11 @@ pub use self::do_not_disrupt::{DoNotDisruptMark, DoNotDisruptValue};
 use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
-pub use belay_kube_rules::object::{GroupKind, ObjectRef};
 pub use self::shutdown::Shutdown;
 pub use self::startup::{Gate, MAX_PENDING, STALL_WAIT, Starting, Startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
+pub use belay_kube_rules::object::{GroupKind, ObjectRef};
 
 /// The fields of a pod that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]

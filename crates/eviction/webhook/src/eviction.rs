@@ -6,16 +6,16 @@
 
 use std::time::Duration;
 
-use belay_holds::answer::{Answer as Decided, Held};
 use belay_busy_rules::eviction as busy_eviction;
 use belay_busy_rules::eviction::Facts;
-use belay_holds::eviction::busy::Step;
+use belay_holds::answer::{Answer as Decided, Held};
 use belay_holds::drain::{Drain, LocalHoldState};
-use belay_kube_rules::Moment;
+use belay_holds::eviction::busy::Step;
 use belay_holds::eviction::{self, BusyRuleResult};
 use belay_holds::evictors::pace::Pace;
 use belay_holds::hold;
 use belay_holds::view::hold::{HoldView, Phase};
+use belay_kube_rules::Moment;
 use futures::FutureExt as _;
 use tokio::time::Instant;
 

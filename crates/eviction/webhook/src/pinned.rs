@@ -2,21 +2,21 @@
 //!
 //! The checks run from cheapest to most expensive. The API server is called only if the pod has a neighbor to wait for.
 
+use belay_busy_rules::eviction as busy_eviction;
+use belay_busy_rules::eviction::ReadSource;
 use belay_cache::cache::index::{LeavingPod, PodKey};
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pinned::{Placement, ReadError};
 use belay_cache::live::pods::LiveReader;
 use belay_cache::settings::Settings;
 use belay_holds::answer::Held;
-use belay_busy_rules::eviction as busy_eviction;
-use belay_busy_rules::eviction::ReadSource;
-use belay_kube_rules::Moment;
 use belay_holds::eviction::{self, BusyRuleResult};
 use belay_holds::hold;
 use belay_holds::node_removal::NodeRemoval;
 use belay_holds::order::{ClientOrder, LastPod, Neighbor};
 use belay_holds::pinned::{self, AwaitedNeighbor, PinnedPod};
 use belay_holds::view::PodView;
+use belay_kube_rules::Moment;
 use tokio::time::Instant;
 
 use super::Handlers;

@@ -14,10 +14,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_kube_rules::Moment;
 use belay_holds::hold::Facts;
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, hold_name};
+use belay_kube_rules::Moment;
 use belay_resources::config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;

@@ -1,7 +1,7 @@
 //! Rechecks a pod against the API server if a stale cache could wrongly allow its eviction.
 
-use belay_holds::answer::{Allowed, Answer as Decided, Held};
 use belay_busy_rules::{OnBusy, is_exempt};
+use belay_holds::answer::{Allowed, Answer as Decided, Held};
 use belay_holds::hold;
 use belay_holds::hold::stale_cache::{self, PodProtection};
 use belay_holds::node_affinity::TEMPLATE_HASH_LABEL;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use belay_messages::wording::counted;
-use belay_objects::Kind;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Kind;
 
 use crate::model::{Cluster, Pod};
 

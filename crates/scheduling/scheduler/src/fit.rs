@@ -1,6 +1,5 @@
 //! Simulates scheduling pods on existing and new nodes, and explains why the other nodes reject them.
 
-pub mod text;
 mod admission;
 mod describe;
 mod missing_kinds;
@@ -10,14 +9,15 @@ mod spread;
 mod stalls;
 #[cfg(test)]
 mod tests;
+mod text;
 mod warnings;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use belay_objects::{FitQuery, Options};
 use belay_messages::{Because, Reason, ReasonDetail};
+use belay_objects::{FitQuery, Options};
 use jiff::Timestamp;
 
 use crate::builder::{Builder, Purpose, Targets};

@@ -18,6 +18,7 @@ pub mod overhead;
 pub(crate) mod pod;
 pub mod pod_budget;
 mod pool;
+mod price_source;
 pub mod prices;
 pub mod provider_labels;
 pub(crate) mod recreation;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 use belay_objects::{KarpenterFailures, Kind, Options};
 use jiff::Timestamp;
 
+pub use self::price_source::PriceSource;
 use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;

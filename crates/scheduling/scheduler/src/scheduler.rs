@@ -27,7 +27,7 @@ pub(crate) use drain::{InitialState, Placer};
 pub(crate) use filters::daemon_refusal;
 pub use filters::{Filter, NewNodeError, PodRequirements, tolerates_all};
 pub use level::{Level, levels, required as required_level};
-pub use limits::PlacementLimits;
+pub use limits::{Destinations, Isolation, PlacementLimits, Search};
 pub(crate) use pending::{Assignment, PlacementKey, PoolRefusal, Scheduler};
 pub(crate) use preempt::Preemption;
 pub use replay::Replay;

@@ -32,19 +32,20 @@
 //! A new node's devices have the taints that all of the pool's nodes share, if the pool has several nodes. They also
 //! have the taints of DeviceTaintRules that specify no device pool.
 
-pub mod text;
 mod describe;
 mod differences;
 mod report;
+pub(crate) mod shared_text;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::collections::BTreeSet;
 
 use belay_kube_rules::labels::{HOSTNAME, OS};
+use belay_messages::Unread;
 use belay_messages::wording::abbreviated_list;
 use belay_objects::{AutoscalerGroup, Meta, Options};
-use belay_messages::Unread;
 use jiff::Timestamp;
 
 use crate::builder::{Builder, Purpose};

@@ -1,8 +1,8 @@
 //! Reports the kinds that are missing from the input, and how that limits the result.
 
 use belay_devices::Features;
-use belay_objects::Kind;
 use belay_messages::Unread;
+use belay_objects::Kind;
 
 use crate::model::claims::ClaimName;
 use crate::model::{Cluster, FitTarget, Pod, PoolKind};

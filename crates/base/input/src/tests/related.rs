@@ -186,7 +186,10 @@ fn related_object_with_an_invalid_field_is_reported() {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}});
         let cluster = read_with_related(&json!([node, object(kind, "web", &spec)]).to_string());
         let [warning] = cluster.info.input_warnings().try_into().unwrap();
-        assert_eq!(warning.reason, belay_messages::WarningReason::UnreadableObject);
+        assert_eq!(
+            warning.reason,
+            belay_messages::WarningReason::UnreadableObject
+        );
         assert_eq!(warning.objects, [format!("{} shop/web", kind.name())]);
     }
 }

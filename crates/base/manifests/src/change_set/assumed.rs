@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_input::{Cause, Cluster};
 use belay_kube_rules::labels::{HOSTNAME, NAMESPACE_NAME, ZONE};
+use belay_messages::{Warning, WarningReason};
 use belay_objects::{
     Affinity, Condition, Meta, Namespace, Node, Object, PersistentVolumeClaim, PodSpec, Quantity,
     RelatedObject, StorageClass, TemplateBody,
 };
-use belay_messages::{Warning, WarningReason};
 
 use super::{ChangeSet, validate};
 use crate::account::Omission;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_input::{Cause, Cluster};
 use belay_messages::wording::list_at_most;
-use belay_objects::{Kind, RelatedKind};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Kind, RelatedKind};
 
 use crate::limits::MAX_LISTED;
 use crate::manifest_object::ManifestId;

@@ -37,8 +37,8 @@ pub use steering::{KnownDeployment, MarkedPod};
 use super::nodes::Nodes;
 use super::ranking::{FreedTimes, Occupancies, Ranking};
 use super::values::ValueContext;
-use belay_holds::view::cost::CostPod;
 use super::view::{KeepReason, NodeFacts, Options, SetView};
+use belay_holds::view::cost::CostPod;
 use other_writers::OtherWriters;
 use pods::{PodEntry, Pods};
 

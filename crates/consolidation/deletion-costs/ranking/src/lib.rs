@@ -32,7 +32,7 @@ mod nodes;
 mod number;
 mod order;
 mod pass;
-pub mod pools;
+mod pools;
 mod ranking;
 mod spread;
 mod values;
@@ -46,13 +46,13 @@ mod tests;
 
 pub use belay_holds::view::cost::CostOwner;
 pub use belay_holds::view::cost::{COST_ANNOTATION, HELD_POD_COST, MAX_COST_MAGNITUDE};
+pub use belay_holds::view::cost::{CostPod, PodHold, Readiness};
 pub use group::{Group, Occupancy, Protection};
 pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_with_history};
 pub use ranking::{FreedTimes, Occupancies, RankedNode, Ranking, RankingHistory, Verdict, rank};
 pub use values::{ValueContext, Withheld, at_bind, desired, spread_over, withheld};
 pub use view::{Constraint, KeepReason, NodeFacts, Options, SetKind, SetView, SkipReason};
-pub use belay_holds::view::cost::{CostPod, PodHold, Readiness};
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation that a workload sets to `Off` to opt out of deletion costs.

@@ -13,8 +13,8 @@ use super::group::Occupancy;
 use super::nodes::Nodes;
 use super::ranking::{Occupancies, Ranking, RankingHistory, rank};
 use super::values::{ValueContext, desired};
-use belay_holds::view::cost::CostPod;
 use super::view::{Options, SetView};
+use belay_holds::view::cost::CostPod;
 
 /// The cluster state that [`pass()`] reads.
 #[derive(Clone, Copy, Debug)]

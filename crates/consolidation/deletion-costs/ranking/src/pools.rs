@@ -3,8 +3,6 @@
 //! An entry is a pool name, or labels in the form `key=value,key=value`. In names and values, `*` matches any text.
 //! A lone `*` matches all nodes, including those without a pool.
 
-use belay_kube_rules::names;
-
 use super::view::NodeFacts;
 
 /// Returns whether `entry` matches the node.
@@ -21,16 +19,6 @@ fn term_selects(term: &str, node: &NodeFacts) -> bool {
             .is_some_and(|value| matches(pattern, value)),
         None => matches(term, node.pool.as_deref().unwrap_or_default()),
     }
-}
-
-/// Returns whether `entry` could match any node.
-pub fn is_valid(entry: &str) -> bool {
-    let is_pattern = |pattern: &str| names::is_label_value(&pattern.replace('*', "x"));
-    let is_label = |term: &str| {
-        term.split_once('=')
-            .is_some_and(|(key, value)| names::is_label_key(key) && is_pattern(value))
-    };
-    !entry.is_empty() && (is_pattern(entry) || entry.split(',').all(is_label))
 }
 
 /// Returns whether `text` matches `pattern`, in which `*` stands for any text.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-use belay_holds::scale_down;
 use super::*;
-use belay_testing::START;
+use belay_holds::scale_down;
 use belay_holds::view::{NodeView, PodPhase};
+use belay_testing::START;
 
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";

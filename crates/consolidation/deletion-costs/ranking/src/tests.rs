@@ -3,4 +3,5 @@
 mod loops;
 mod properties;
 mod ranks;
+mod scale_down;
 mod values;

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use crate::view::bound_to;
 use belay_kube_rules::labels::{HOSTNAME, ZONE};
 use jiff::Timestamp;
 
@@ -9,10 +10,10 @@ use super::encoding::{self, Encoding};
 use super::nodes::Nodes;
 use super::ranking::Ranking;
 use super::spread::{self, Member, NodePosition};
-use belay_holds::view::cost::CostPod;
 use super::view::{LOWEST_PRIORITY, NodeFacts, Options, SetView, SkipReason};
-use belay_holds::view::cost::{HELD_POD_COST, MAX_COST_MAGNITUDE};
 use belay_holds::view::cost::CostOwner;
+use belay_holds::view::cost::CostPod;
+use belay_holds::view::cost::{HELD_POD_COST, MAX_COST_MAGNITUDE};
 
 /// The cluster state that values depend on.
 #[derive(Clone, Copy, Debug)]
@@ -124,7 +125,7 @@ pub fn at_bind(
         return None;
     }
 
-    let bound = pod.bound_to(node, context.now);
+    let bound = bound_to(pod, node, context.now);
     let mut pods: Vec<&CostPod> = pods
         .iter()
         .copied()
@@ -310,7 +311,7 @@ fn apply_tiers(
     values: &mut [Option<i32>],
 ) {
     let (long_unready, mut to_tier): (Vec<_>, Vec<_>) = bound_pods(placed_pods)
-        .partition(|bound| bound.placed.pod.is_down(context.options, context.now));
+        .partition(|bound| context.options.is_down(bound.placed.pod, context.now));
     // Break ties as Kubernetes does, youngest first, and then by UID for determinism.
     to_tier.sort_by_key(|bound| (Reverse(bound.placed.pod.created), &bound.placed.pod.uid));
 
@@ -327,7 +328,7 @@ fn apply_tiers(
             domains,
             position: bound.position,
             tie_breaker: encoding.encoded_rank(bound.position.rank()),
-            young: bound.placed.pod.is_young(context.options, context.now),
+            young: context.options.is_young(bound.placed.pod, context.now),
             tier: bound.current_tier(encoding),
             last: !bound.placed.can_set_cost,
         })

@@ -6,15 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use belay_kube_rules::scale_down::Readiness;
+use belay_holds::view::cost::{CostPod, Readiness};
 use jiff::{SignedDuration, Timestamp};
 
+use belay_holds::view::NodeView;
 use belay_holds::view::cost::MAX_COST_MAGNITUDE;
-use belay_holds::view::cost::CostOwner;
-use belay_holds::view::{NodeView, PodPhase};
-
-/// The maximum number of ranked nodes. More would leave no gaps between the ranks.
-pub const MAX_RANKED_NODES: usize = 500;
 
 /// The lowest priority at which Karpenter still counts a pod, whatever value Belay gives it:
 /// `1 + value / 2^27 + priority / 2^25 > 0` for every value within ±[`MAX_COST_MAGNITUDE`].
@@ -52,6 +48,24 @@ impl Options {
         let settle = self.settle.as_secs().max(1);
         let period_start = now.as_second() - now.as_second().rem_euclid(settle);
         time.as_second() >= period_start - settle
+    }
+
+    /// Returns whether the pod was created recently.
+    pub fn is_young(&self, pod: &CostPod, now: Timestamp) -> bool {
+        self.is_recent(pod.created, now)
+    }
+
+    /// Returns whether the pod has been unready or not running for at least `settle`. Such a pod gets no new tier.
+    pub fn is_down(&self, pod: &CostPod, now: Timestamp) -> bool {
+        if pod.is_serving() {
+            return false;
+        }
+
+        let since = match pod.readiness {
+            Readiness::NotReady(Some(since)) => since,
+            Readiness::NotReady(None) | Readiness::Ready(_) => pod.created,
+        };
+        now.duration_since(since) >= self.settle
     }
 }
 
@@ -92,56 +106,6 @@ pub enum KeepReason {
     ConsolidationOff,
     /// Karpenter is installed but does not manage the node, and no pools are listed, so nothing is known to remove it.
     FixedGroup,
-}
-
-/// The state of a pod that affects deletion costs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CostPod {
-    /// `metadata.namespace`.
-    pub namespace: Arc<str>,
-    /// `metadata.name`.
-    pub name: Arc<str>,
-    /// `metadata.uid`.
-    pub uid: Arc<str>,
-    /// UID of the controlling ReplicaSet or ReplicationController. `None` for any other kind of owner.
-    pub set: Option<Arc<str>>,
-    /// `spec.nodeName`. `None` until the pod is bound.
-    pub node: Option<Arc<str>>,
-    /// `status.phase`.
-    pub phase: PodPhase,
-    /// `metadata.deletionTimestamp` is set.
-    pub terminating: bool,
-    /// The `Ready` condition.
-    pub readiness: Readiness,
-    /// The highest restart count of the pod's containers.
-    pub restarts: i32,
-    /// The highest restart count of the pod's sidecars (init containers with `restartPolicy: Always`).
-    pub sidecar_restarts: i32,
-    /// `metadata.creationTimestamp`.
-    pub created: Timestamp,
-    /// `spec.priority`, or 0 if unset.
-    pub priority: i32,
-    /// The current deletion cost annotation and its owner.
-    pub cost_owner: CostOwner,
-    /// Whether the pod must be rescheduled if its node is removed. False for DaemonSet and mirror pods.
-    pub movable: bool,
-    /// Why the pod prevents its node from being emptied, if it does.
-    pub hold: Option<PodHold>,
-    /// Since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
-    pub blocked_since: Option<Timestamp>,
-}
-
-/// Why a pod prevents its node from being emptied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PodHold {
-    /// Annotation `karpenter.sh/do-not-disrupt`, if it has not expired.
-    DoNotDisrupt,
-    /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"`.
-    NotSafeToEvict,
-    /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "on-completion"`.
-    OnCompletion,
-    /// No controller would recreate the pod.
-    Unmanaged,
 }
 
 /// The kinds of object that honor deletion costs. One controller implements both (`pkg/controller/replication`), so
@@ -204,46 +168,12 @@ pub struct Constraint {
     pub hard: bool,
 }
 
-impl CostPod {
-    /// Returns whether the ReplicaSet controller counts the pod (`pkg/controller`, `IsPodActive`).
-    pub fn is_active(&self) -> bool {
-        !self.terminating && !matches!(self.phase, PodPhase::Succeeded | PodPhase::Failed)
-    }
-
-    pub fn is_ready(&self) -> bool {
-        matches!(self.readiness, Readiness::Ready(_))
-    }
-
-    /// Returns whether the pod is running and ready. A scale-down deletes all other pods first, whatever their values.
-    pub fn is_serving(&self) -> bool {
-        self.is_ready() && self.phase == PodPhase::Running
-    }
-
-    /// Returns the pod as it will be after binding. Its startup time counts from now, however long it was pending.
-    pub(super) fn bound_to(&self, node: &str, now: Timestamp) -> Self {
-        Self {
-            node: Some(node.into()),
-            readiness: Readiness::NotReady(Some(now)),
-            ..self.clone()
-        }
-    }
-
-    /// Returns whether the pod was created recently.
-    pub fn is_young(&self, options: &Options, now: Timestamp) -> bool {
-        options.is_recent(self.created, now)
-    }
-
-    /// Returns whether the pod has been unready or not running for at least `settle`. Such a pod gets no new tier.
-    pub fn is_down(&self, options: &Options, now: Timestamp) -> bool {
-        if self.is_serving() {
-            return false;
-        }
-
-        let since = match self.readiness {
-            Readiness::NotReady(Some(since)) => since,
-            Readiness::NotReady(None) | Readiness::Ready(_) => self.created,
-        };
-        now.duration_since(since) >= options.settle
+/// Returns the pod as it will be after binding. Its startup time counts from now, however long it was pending.
+pub(super) fn bound_to(pod: &CostPod, node: &str, now: Timestamp) -> CostPod {
+    CostPod {
+        node: Some(node.into()),
+        readiness: Readiness::NotReady(Some(now)),
+        ..pod.clone()
     }
 }
 

@@ -1,5 +1,5 @@
-use belay_objects::Quantity;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Quantity;
 use proptest::prelude::*;
 
 use super::*;

@@ -1,34 +1,10 @@
-//! Escaping, and the formats of counts and amounts.
+//! The formats of counts and amounts.
 
-use std::fmt::{self, Write};
-
-use askama::filters::Escaper;
 use belay_messages::wording::plural;
 use belay_objects::Quantity;
 use belay_scheduler::Amounts;
 
-use belay_terminal::page::is_invisible;
-
 pub(super) use belay_terminal::words::number;
-
-/// Escapes the values in the templates (see `askama.toml`), in elements and in quoted attributes. Invisible characters
-/// and those that change the text direction are shown as escape sequences.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct HtmlEscaper;
-
-impl Escaper for HtmlEscaper {
-    fn write_escaped_str<W: Write>(&self, mut out: W, text: &str) -> fmt::Result {
-        text.chars().try_for_each(|letter| match letter {
-            '&' => out.write_str("&amp;"),
-            '<' => out.write_str("&lt;"),
-            '>' => out.write_str("&gt;"),
-            '"' => out.write_str("&quot;"),
-            '\'' => out.write_str("&#39;"),
-            _ if is_invisible(letter) => write!(out, "{}", letter.escape_unicode()),
-            _ => out.write_char(letter),
-        })
-    }
-}
 
 /// Formats a count with thousands separators, such as `1 node` or `10,000 nodes`.
 pub(super) fn number_of(count: usize, one: &str, several: &str) -> String {

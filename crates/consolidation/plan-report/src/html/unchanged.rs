@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use belay_plan::NodeVerdict;
 use belay_messages::Reason;
+use belay_plan::NodeVerdict;
 use belay_scheduler::NodePicture;
 
 use super::bar::Bar;

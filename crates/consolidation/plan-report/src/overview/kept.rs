@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use belay_plan::{NodeVerdict, PlanVerdict, Savings};
 use belay_messages::Reason;
+use belay_plan::{NodeVerdict, PlanVerdict, Savings};
 
 use super::{Finding, Outlook};
 use belay_terminal::words::{grouped, number};

@@ -1,5 +1,5 @@
-use belay_plan::HourlyPrice;
 use belay_messages::Warning;
+use belay_plan::HourlyPrice;
 
 use super::*;
 use crate::sample::Sample;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use belay_plan::{Savings, Step};
 use belay_messages::{Unread, Warning};
+use belay_plan::{Savings, Step};
 
 use super::{BLOCKERS, NOTES, write_finding, write_headline, write_section_title, write_warning};
 use crate::money::monthly;
@@ -11,8 +11,8 @@ use crate::overview::{
     Finding, first_steps, launched, more_steps, other_nodes, presentable, price_source, remaining,
     saved, split_warnings,
 };
-use belay_terminal::page::{Page, Row, TEXT_WIDTH};
 use belay_messages::wording::counted;
+use belay_terminal::page::{Page, Row, TEXT_WIDTH};
 use belay_terminal::words::number;
 
 /// The height of a screen, in lines of [`TEXT_WIDTH`] columns.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use belay_messages::Reason;
 use belay_messages::wording::and_more;
 use belay_plan::{CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Obstacle, Plan};
-use belay_messages::Reason;
 
-use belay_terminal::page::{Page, Row, Tone};
 use belay_messages::wording::counted;
+use belay_terminal::page::{Page, Row, Tone};
 use belay_terminal::words::{list_within_width, unread};
 
 /// The maximum number of obstacles shown for a lane, smallest sets first.

@@ -1,9 +1,9 @@
-use belay_plan::{CommandReport, HourlyPrice, Plan, PlanVerdict};
 use belay_messages::{Reason, WarningReason};
+use belay_plan::{CommandReport, HourlyPrice, Plan, PlanVerdict};
 
 use super::*;
-use belay_terminal::page::TEXT_WIDTH;
 use crate::sample::Sample;
+use belay_terminal::page::TEXT_WIDTH;
 
 fn execution(page: &mut Page) {
     write_section_title(page, "Executing");

@@ -1,7 +1,7 @@
 //! The output of `-o wide`, which omits nothing from the target and adds the details of the search.
 
-use belay_plan::{NodeVerdict, Plan, PlanVerdict, Savings, Step};
 use belay_messages::{Reason, Warning};
+use belay_plan::{NodeVerdict, Plan, PlanVerdict, Savings, Step};
 
 use super::{
     BLOCKERS, NOTES, search, write_finding, write_headline, write_section_title, write_warning,
@@ -11,8 +11,8 @@ use crate::overview::{
     Finding, distance_to_bound, first_steps, presentable, price_source, remaining, saved,
     split_warnings,
 };
-use belay_terminal::page::{Page, Row, Tone};
 use belay_messages::wording::counted;
+use belay_terminal::page::{Page, Row, Tone};
 use belay_terminal::words::grouped;
 
 /// Writes the sections of [`write_screen`](super::write_screen) in full, then each node's verdict, the next command and

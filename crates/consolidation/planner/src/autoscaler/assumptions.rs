@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use belay_messages::wording::{MAX_SHOWN, list_at_most, plural};
+use belay_messages::{Warning, WarningReason};
 use belay_objects::Setting;
 use belay_objects::autoscaler_flags::{SPOT_TO_SPOT, UNREADABLE};
-use belay_messages::{Warning, WarningReason};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::autoscaler::{Host, Membership};
 use belay_scheduler::model::{Cluster, PoolKind};

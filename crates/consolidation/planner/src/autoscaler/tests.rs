@@ -1,6 +1,6 @@
 use belay_kube_rules::drainability::{Blocker, Drainability, Settings};
-use belay_objects::{Options, Preferences};
 use belay_messages::WarningReason;
+use belay_objects::{Options, Preferences};
 use belay_scheduler::builder::Builder;
 use belay_scheduler::testing::{Scene, merge, now, object_of};
 use serde_json::{Value, json};

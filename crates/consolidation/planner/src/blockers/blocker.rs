@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use belay_objects::{Setting, SettingStyle};
 use belay_messages::Reason;
+use belay_objects::{Setting, SettingStyle};
 use jiff::Timestamp;
 
 /// Something that prevents or delays the removal of a node.

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_kube_rules::annotations::SAFE_TO_EVICT;
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_kube_rules::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+use belay_messages::Reason;
 use belay_messages::wording::abbreviated_list;
 use belay_objects::Setting;
 use belay_plan::PlanOptions;
-use belay_messages::Reason;
-use belay_scheduler::scheduler::Search;
 use belay_scheduler::ids::{NodeId, PodId, PoolId};
 use belay_scheduler::model::{Cluster, Node, Policy, Pool, PoolKind};
 use belay_scheduler::names::Name;
+use belay_scheduler::scheduler::Search;
 
 use super::blocker::{Blocker, BlockingObject};
 use super::recreation;

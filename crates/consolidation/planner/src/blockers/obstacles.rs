@@ -1,8 +1,8 @@
 //! Explains why the simulated removal of candidates failed.
 
+use belay_messages::Reason;
 use belay_objects::Setting;
 use belay_plan::Obstacle;
-use belay_messages::Reason;
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::{Cluster, PoolKind};
 use belay_scheduler::new_node::price::NoReplacement;

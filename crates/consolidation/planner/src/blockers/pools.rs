@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use belay_plan::{CommandReport, HourlyPrice, KeptBy, NodeOutcome, Plan, PlanOptions, PoolSummary};
 use belay_messages::Reason;
+use belay_plan::{CommandReport, HourlyPrice, KeptBy, NodeOutcome, Plan, PlanOptions, PoolSummary};
 use belay_scheduler::ids::{NodeId, PoolId};
 use belay_scheduler::model::Cluster;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};

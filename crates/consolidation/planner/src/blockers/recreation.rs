@@ -1,11 +1,11 @@
 //! Keeps a node whose pods may not return. Neither Karpenter nor Cluster Autoscaler checks admission.
 
 use belay_kube_rules::annotations::{SAFE_TO_EVICT, SafeToEvict};
-use belay_plan::PlanOptions;
 use belay_messages::Reason;
-use belay_scheduler::scheduler::Search;
+use belay_plan::PlanOptions;
 use belay_scheduler::ids::PodId;
 use belay_scheduler::model::{Cluster, Node};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::{NotRecreated, Recreation};
 
 use super::blocker::{Blocker, BlockingObject};

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use belay_plan::{MinSavings, PlanOptions};
 use belay_messages::Reason;
+use belay_plan::{MinSavings, PlanOptions};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_messages::wording::counted;
-use belay_plan::PlanOptions;
 use belay_messages::{Reason, Warning, WarningReason};
+use belay_plan::PlanOptions;
 use belay_scheduler::ids::{NodeId, PodId};
 use belay_scheduler::model::health::utc;
 use belay_scheduler::model::{Cluster, Node};

@@ -10,9 +10,9 @@ use std::slice;
 
 use belay_objects::Options;
 use belay_plan::{Move, PlanOptions};
-use belay_scheduler::scheduler::Search;
 use belay_scheduler::builder::{Builder, Projection};
 use belay_scheduler::model::Cluster;
+use belay_scheduler::scheduler::Search;
 use jiff::Timestamp;
 
 use super::pacing::move_cost;

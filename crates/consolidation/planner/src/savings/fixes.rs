@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_plan::{BlockerReport, HourlyPrice, PlanOptions};
 use belay_messages::Reason;
+use belay_plan::{BlockerReport, HourlyPrice, PlanOptions};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use belay_plan::{AutoscalerVerdict, PlanOptions};
 use belay_messages::Reason;
-use belay_scheduler::scheduler::Search;
+use belay_plan::{AutoscalerVerdict, PlanOptions};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::{Cluster, PoolKind};
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};
 
 use super::NodeResults;

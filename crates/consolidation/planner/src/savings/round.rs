@@ -3,9 +3,9 @@
 //! A node that receives pods with devices in one round takes no more such pods in later rounds.
 
 use belay_plan::{MinSavings, PlanOptions};
-use belay_scheduler::scheduler::Search;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::node_set::NodeSet;
+use belay_scheduler::scheduler::Search;
 use belay_scheduler::scheduler::{PlacementLimits, Simulator};
 
 use crate::budget::{BudgetQuery, Budgets, EMPTY, Horizon, UNDERUTILIZED};

@@ -9,10 +9,10 @@
 use std::borrow::Cow;
 
 use belay_plan::{MinSavings, PlanOptions, Step};
-use belay_scheduler::scheduler::Search;
 use belay_scheduler::builder::{Changes, Projection};
 use belay_scheduler::model::groups::MinSize;
 use belay_scheduler::model::{Cluster, PoolKind};
+use belay_scheduler::scheduler::Search;
 
 use super::bound::{LowerBound, lower_bound};
 use super::launch::Steps;

@@ -9,9 +9,9 @@ mod redundancy;
 
 use std::collections::BTreeMap;
 
+use belay_messages::{Reason, WarningReason};
 use belay_objects::SettingStyle;
 use belay_plan::{HourlyPrice, PlanVerdict};
-use belay_messages::{Reason, WarningReason};
 use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::{Scene, now};
 use proptest::prelude::*;

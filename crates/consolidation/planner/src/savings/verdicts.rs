@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_plan::{AutoscalerVerdict, HourlyPrice, NodeVerdict, PlanVerdict};
 use belay_messages::Reason;
+use belay_plan::{AutoscalerVerdict, HourlyPrice, NodeVerdict, PlanVerdict};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::{Cluster, Resource};
 

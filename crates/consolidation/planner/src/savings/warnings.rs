@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 
 use belay_kube_rules::eviction::Controller;
 use belay_messages::wording::{abbreviated_list, counted};
+use belay_messages::{Warning, WarningReason};
 use belay_objects::Setting;
 use belay_plan::{PlanOptions, Step};
-use belay_messages::{Warning, WarningReason};
 use belay_scheduler::assessment::{Answer, assess, unusable_input};
 use belay_scheduler::ids::{PodId, PoolId};
 use belay_scheduler::model::health::utc;

@@ -1,7 +1,7 @@
 //! Plans for pods with ResourceClaims.
 
-use belay_plan::{Plan, PlanOptions};
 use belay_messages::Reason;
+use belay_plan::{Plan, PlanOptions};
 use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::Scene;
 use belay_scheduler::testing::devices::{gpus, own, request, selecting, shared, spec};

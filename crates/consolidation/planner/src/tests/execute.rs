@@ -1,6 +1,6 @@
 use belay_objects::Requirement;
-use belay_scheduler::scheduler::Destinations;
 use belay_plan::LaneResult;
+use belay_scheduler::scheduler::Destinations;
 use belay_scheduler::testing::{now, object_of};
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ mod labels;
 mod offerings;
 mod scheduling;
 
-use belay_plan::PlanOptions;
 use belay_messages::Reason;
+use belay_plan::PlanOptions;
 use belay_scheduler::testing::Scene;
 use belay_scheduler::testing::devices::gpus;
 use serde_json::{Value, json};

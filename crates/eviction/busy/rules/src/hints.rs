@@ -17,29 +17,19 @@ use jiff::{SignedDuration, Timestamp};
 use super::objects::BusyPod;
 use super::rule::{AutoscalerHint, HintSwitches};
 use super::time::saturating_add;
-use belay_holds::view::cost::HELD_POD_COST;
 use belay_holds::ownership::{Holder, Key, Record, holder};
+use belay_holds::view::cost::HELD_POD_COST;
 use belay_holds::view::cost::parse_cost;
+use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
+use belay_kube_rules::labels::{BUSY_LABEL, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
 
 /// When the pod's job was first observed. It bounds the busy time across replicas and restarts.
 pub const BUSY_SINCE: &str = "belay.dev/busy-since";
-
-/// The label of a busy pod, for kured's `--blocking-pod-selector`, a PodDisruptionBudget or users.
-pub const BUSY_LABEL: &str = "belay.dev/busy";
 
 /// Read by Cluster Autoscaler.
 pub use belay_kube_rules::annotations::SAFE_TO_EVICT;
 /// Read by Karpenter. Belay never writes `"false"`, because Karpenter warns about that value.
 pub use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
-/// Read by the descheduler (`pkg/framework/plugins/defaultevictor`), which ignores the value.
-pub const PREFER_NO_EVICTION: &str = "descheduler.alpha.kubernetes.io/prefer-no-eviction";
-/// Read by CAST AI.
-pub const REMOVAL_DISABLED: &str = "autoscaling.cast.ai/removal-disabled";
-/// Read by Spot Ocean.
-pub const RESTRICT_SCALE_DOWN: &str = "spotinst.io/restrict-scale-down";
-/// Read by the ReplicaSet controller (`pkg/controller/controller_utils.go`).
-pub const DELETION_COST: &str = belay_holds::view::cost::COST_ANNOTATION;
-
 /// The deletion cost of a busy pod. Within ±2^20, because Karpenter sums costs and much larger ones dominate the sum.
 const BUSY_COST: &str = "1048576";
 

@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::hints;
-use belay_kube_rules::annotations::DELETION_COST;
 use super::hints::{HintState, valid_busy_since};
 pub use super::node_drain::NodeDrain;
 use super::objects::{BusyPod, OwnerLookup};
@@ -31,6 +30,7 @@ use belay_holds::ownership;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record, Removals};
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::HoldView;
+use belay_kube_rules::annotations::DELETION_COST;
 
 mod holds;
 

@@ -16,11 +16,13 @@ use super::{
     OwnerLookup, OwnerRule, Rule, RuleSpec, State, StateInputs, Verdict, evaluate_state,
 };
 use belay_holds::action::Action;
-use belay_kube_rules::Moment;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record};
-use belay_testing::after;
-use belay_holds::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
+use belay_holds::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
+};
 use belay_holds::view::{GroupKind, PodPhase};
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// Returns the kind of the worker's owner.
 pub(crate) fn runner_kind() -> GroupKind {

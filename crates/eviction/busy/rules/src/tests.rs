@@ -1,6 +1,5 @@
 //! Table tests and property tests for busy rules, from expressions to eviction decisions.
 
-mod presets;
 mod create;
 mod evaluation;
 mod evictions;
@@ -9,6 +8,7 @@ mod fields;
 mod hints;
 mod holds;
 mod model;
+mod presets;
 mod reconcile;
 mod recovery;
 mod rules;

@@ -8,7 +8,10 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_cost_ranking::cluster::{Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, NamespacedName, ReconcileOutcome, ReconcileProgress};
+use belay_cost_ranking::cluster::{
+    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, NamespacedName, ReconcileOutcome,
+    ReconcileProgress,
+};
 use belay_cost_ranking::{NodeFacts, SetKind};
 use jiff::Timestamp;
 use parking_lot::{RwLock, RwLockWriteGuard};

@@ -1,10 +1,10 @@
 //! Collects the inputs of a pod's busy rule from the cache and, if the pod looks idle, again from the API server.
 
 use belay_busy_rules::eviction::{Facts, ReadSource};
-use belay_holds::eviction::busy::Step;
 use belay_busy_rules::reconcile::NodeDrain;
 use belay_busy_rules::{BusyPod, Rule, StateInputs};
 use belay_holds::eviction::BusyRuleResult;
+use belay_holds::eviction::busy::Step;
 use belay_holds::hold;
 use belay_holds::view::hold::{HoldReason, HoldView};
 use jiff::Timestamp;

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use belay_busy_rules::members::Members;
-use belay_busy_rules::{BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor};
+use belay_busy_rules::{
+    BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor,
+};
 use belay_holds::view::GroupKind;
 use futures::future::{BoxFuture, select_ok};
 use jiff::Timestamp;

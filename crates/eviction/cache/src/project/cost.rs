@@ -7,13 +7,15 @@ use std::sync::Arc;
 
 use belay_busy_rules::Rule;
 use belay_cost_ranking::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
-use belay_holds::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
-use belay_cost_ranking::{Constraint, KeepReason, NodeFacts, OPT_OUT, SetKind, SetView, SkipReason, opts_out};
+use belay_cost_ranking::{
+    Constraint, KeepReason, NodeFacts, OPT_OUT, SetKind, SetView, SkipReason, opts_out,
+};
 use belay_holds::handover::live::LivePod;
 use belay_holds::hold::Rules;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
 use belay_holds::removers::must_stay;
 use belay_holds::view::PodPhase;
+use belay_holds::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
 use belay_kube_rules::annotations::SCALE_DOWN_DISABLED;
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_kube_rules::labels::CONTROL_PLANE;

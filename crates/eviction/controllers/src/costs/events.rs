@@ -14,9 +14,9 @@
 //! - `DeletionCostResumed` (Normal, Yield, Node or ReplicaSet): The other controller stopped overwriting deletion
 //!   costs, so Belay resumed its updates. No action is needed.
 
-use belay_holds::action::{Event, Reference};
 use belay_cost_ranking::cluster::{Cluster, MarkedPod, PauseChange, Scope};
 use belay_cost_ranking::{Group, OPT_OUT, SetKind, SetView, SkipReason, Verdict};
+use belay_holds::action::{Event, Reference};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Controller;

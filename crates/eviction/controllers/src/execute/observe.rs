@@ -12,7 +12,9 @@ use belay_cache::live::commands::{
     check_replacement_pods, claim_view, is_evictable, live_claim, live_node, node_view,
     nominated_pods, pod_view, recorded_state,
 };
-use belay_execute_steps::{Execution, NodeClaimView, NodeView, ObservedState, PodMove, PodView, Source, Step};
+use belay_execute_steps::{
+    Execution, NodeClaimView, NodeView, ObservedState, PodMove, PodView, Source, Step,
+};
 use belay_kube_rules::labels::REPLACEMENT;
 use belay_kube_rules::node_pool::KARPENTER;
 use belay_objects::{Kind, Meta, Object, Pod};

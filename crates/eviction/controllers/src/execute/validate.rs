@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use belay_cache::apply::{ApplyError, with_timeout};
 use belay_cache::client::{node_claims, node_pools};
-use belay_execute_steps::{Execution, NodeClaimRequirements, Reason, Replacement, Validated, ValidationRequest, ValidationResult, Withdrawal, node_claim};
+use belay_execute_steps::{
+    Execution, NodeClaimRequirements, Reason, Replacement, Validated, ValidationRequest,
+    ValidationResult, Withdrawal, node_claim,
+};
 use belay_kube_rules::labels::KARPENTER_INITIALIZED;
 use belay_objects::{Kind, Object};
 use belay_plan::{HourlyPrice, PlanOptions};

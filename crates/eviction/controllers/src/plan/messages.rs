@@ -1,7 +1,7 @@
 //! Limits the length of the messages in the ConsolidationPlan.
 
-use belay_plan::{Plan, Savings};
 use belay_messages::Warning;
+use belay_plan::{Plan, Savings};
 use belay_resources::consolidation_plan::Published;
 
 /// A message can quote input of any length, such as a value in the instance types ConfigMap.

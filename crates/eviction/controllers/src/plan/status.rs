@@ -6,8 +6,8 @@
 #[cfg(test)]
 mod tests;
 
-use belay_plan::{HourlyPrice, KeptBy, Plan, Savings};
 use belay_messages::WarningReason;
+use belay_plan::{HourlyPrice, KeptBy, Plan, Savings};
 use belay_resources::consolidation_plan::{Published, Total};
 use serde_json::{Map, Value};
 

@@ -4,8 +4,8 @@
 mod tests;
 
 use belay_cache::cache::objects::Entry;
-use belay_objects::{Kind, Object};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Kind, Object};
 
 /// A parse error can quote a value of any length.
 const MAX_ERROR_BYTES: usize = 200;

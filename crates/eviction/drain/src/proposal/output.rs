@@ -6,8 +6,8 @@ use belay_forecast::{
     Course, Finding, FindingReason, Forecast, PlannedHandover, Severity, WorkloadId, duration,
 };
 use belay_forecast_input::drain_plan::DrainPlan;
-use belay_messages::wording::{counted, list_at_most};
 use belay_forecast_report::write_for_drain;
+use belay_messages::wording::{counted, list_at_most};
 use belay_terminal::page::{HumanReadable, Page, Row};
 use serde_json::json;
 

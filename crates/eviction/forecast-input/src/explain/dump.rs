@@ -184,7 +184,8 @@ impl Dump {
         let costs = &self.config.deletion_cost;
         let related = &self.cluster.related;
         let now = self.now;
-        let mut cluster = belay_cost_ranking::cluster::Cluster::new(costs.options(), costs.initial_pause());
+        let mut cluster =
+            belay_cost_ranking::cluster::Cluster::new(costs.options(), costs.initial_pause());
 
         for set in related.workloads(RelatedKind::ReplicaSet) {
             cluster.put_set(project::cost::set(&(&set).into()));

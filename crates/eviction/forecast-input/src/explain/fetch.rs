@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
+use belay_busy_rules::{BusyPod, Rule};
 use belay_cache::apply::scaled_object;
 use belay_cache::cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
 use belay_cache::client::describe;
@@ -22,7 +23,6 @@ use belay_cache::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
     ReplicationControllerSubset,
 };
-use belay_busy_rules::{BusyPod, Rule};
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};

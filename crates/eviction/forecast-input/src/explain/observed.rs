@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::anyhow;
+use belay_busy_rules::{BusyPod, OwnerLookup, Rule, StateInputs};
 use belay_cache::cache::index::{Index, WorkloadKey};
 use belay_cache::live::pods::LiveFacts;
 use belay_cache::project;
 use belay_cache::project::cost::CostExclusions;
 use belay_cache::settings::Settings;
 use belay_cache::watch::subset::PodSubset;
-use belay_busy_rules::{BusyPod, OwnerLookup, Rule, StateInputs};
 use belay_cost_ranking::Options;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::removers::{PodBudget, controller_lookup_group};

@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use belay_busy_rules::reconcile::{Input, NodeDrain, reconcile};
+use belay_busy_rules::{
+    OwnerLookup, Rule, StateInputs, StateReason, evaluate_state, eviction as busy_eviction, hints,
+};
 use belay_cache::live::busy_rule::facts;
 use belay_cache::project;
 use belay_holds::action::Action;
 use belay_holds::answer::{Allowed, Answer};
-use belay_busy_rules::reconcile::{Input, NodeDrain, reconcile};
-use belay_busy_rules::{OwnerLookup, Rule, StateInputs, StateReason, evaluate_state, eviction as busy_eviction, hints};
 use belay_holds::eviction::EvictionOutcome;
 use belay_holds::handover::default_policy;
 use belay_holds::hold;
@@ -22,8 +24,8 @@ use belay_holds::removers::{
 use belay_holds::view::hold::HoldView;
 use belay_kube_rules::eviction::{PodState, Readiness};
 use belay_objects::{Meta, Volume};
-use belay_terminal::page::{HumanReadable, Page, Row, Tone};
 use belay_scheduler::fit::FitReport;
+use belay_terminal::page::{HumanReadable, Page, Row, Tone};
 use jiff::{SignedDuration, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use belay_busy_rules::eviction::ReadSource;
+use belay_busy_rules::{BusyPod, Rule, StateReason, evaluate_state};
 use belay_cache::client::describe;
 use belay_cache::clock::Clock;
 use belay_cache::live::busy_rule::facts;
@@ -12,8 +14,6 @@ use belay_cache::project;
 use belay_cache::settings::Settings;
 use belay_cache::watch::discovery::{Resources, look_up};
 use belay_forecast::{BusyHold, Facts};
-use belay_busy_rules::eviction::ReadSource;
-use belay_busy_rules::{BusyPod, Rule, StateReason, evaluate_state};
 use belay_holds::ownership::{Holder, Key, Record, holder};
 use belay_holds::view::hold::HoldReason;
 use belay_input::{BusyVerdict, ForecastHeader, UnreadKind};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_objects::{Meta, Object, PodDisruptionBudget};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Meta, Object, PodDisruptionBudget};
 
 /// The names of the objects that have each defect.
 #[derive(Default)]

@@ -6,8 +6,8 @@ use belay_forecast::{ActiveHold, Facts, PodFacts, duration};
 use belay_holds::handover::wait::STALL_WAIT;
 use belay_kube_rules::duration::saturating_seconds;
 use belay_messages::wording::counted;
-use belay_objects::{EvictionHold, HoldState};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{EvictionHold, HoldState};
 use jiff::Timestamp;
 
 /// Applies the existing EvictionHolds, so that a held pod waits at most until its hold's deadline. Unless

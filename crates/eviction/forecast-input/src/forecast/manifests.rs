@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use belay_input::Cluster;
 use belay_manifests::{ChangeSet, Overlay};
-use belay_objects::{Change, ManifestChanges, NewPod};
 use belay_messages::{ManifestAccount, Warning};
+use belay_objects::{Change, ManifestChanges, NewPod};
 use belay_scheduler::fit::{Setback, SetbackCause, roll_out};
 
 use crate::input::Input;

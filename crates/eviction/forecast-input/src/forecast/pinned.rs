@@ -8,12 +8,12 @@ use belay_cache::project;
 use belay_cache::watch::Sink as _;
 use belay_cache::watch::subset::PodSubset;
 use belay_forecast::Facts;
-use belay_kube_rules::Moment;
 use belay_holds::eviction::BusyRuleResult;
 use belay_holds::hold::Request;
 use belay_holds::order::LastPod;
 use belay_holds::pinned::{self, is_recreated_after_drain};
 use belay_holds::view::PodView;
+use belay_kube_rules::Moment;
 use belay_objects::{Node, NodeConstraint, PersistentVolume, PersistentVolumeSpec, Pod};
 use jiff::Timestamp;
 

@@ -6,8 +6,8 @@ use belay_cache::watch::subset::selector;
 use belay_forecast::{Facts, Webhook};
 use belay_input::{Related, RelatedKind};
 use belay_kube_rules::labels::NAMESPACE_NAME;
-use belay_objects::{LabelSelector, Meta, ServiceRef};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{LabelSelector, Meta, ServiceRef};
 use kube::core::{Selector, SelectorExt as _};
 
 use super::indexes::WorkloadIndex;

@@ -8,10 +8,10 @@ use belay_kube_rules::annotations::{ACCEPT_FINDINGS, MIRROR};
 use belay_kube_rules::eviction::Controller;
 use belay_kube_rules::labels::APP_NAME;
 use belay_kube_rules::managers::{Manager, ManagerKind};
+use belay_messages::{Warning, WarningReason};
 use belay_objects::{
     Meta, Pod, PodDisruptionBudget, PodTargets, ReplicaSetOwners, ServiceRef, WorkloadRef,
 };
-use belay_messages::{Warning, WarningReason};
 use foldhash::{HashMap, HashSet};
 use kube::core::{Selector, SelectorExt as _};
 

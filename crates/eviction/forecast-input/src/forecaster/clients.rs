@@ -5,8 +5,8 @@ use belay_forecast::{
 };
 use belay_input::Cluster;
 use belay_kube_rules::labels::EKS_COMPUTE_TYPE;
-use belay_objects::Kind;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::Kind;
 use belay_scheduler::Builder;
 use jiff::Timestamp;
 

@@ -58,8 +58,8 @@ impl StartPage {
     /// `failure` describes a later attempt that failed.
     pub fn render(&self, failure: Option<&str>) -> askama::Result<String> {
         let page = Page {
-            style: STYLE,
-            style_digest: sha256(STYLE),
+            style: &STYLE,
+            style_digest: sha256(&STYLE),
             failure,
             clients: &self.clients,
         };

@@ -73,7 +73,7 @@ pub(super) const KUBECTL_STRATEGY: DrainStrategy = DrainStrategy {
 };
 
 /// Cluster Autoscaler. On GCE and GKE it runs alongside the API server, without a service account.
-pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
+pub const CLUSTER_AUTOSCALER: Evictor = Evictor {
     name: "Cluster Autoscaler",
     users: &[
         User::Exact("cluster-autoscaler"),
@@ -109,7 +109,7 @@ pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
 };
 
 /// Self-hosted Karpenter. The user of managed Karpenter (EKS Auto Mode, AKS node auto-provisioning) is not documented.
-pub(crate) const KARPENTER: Evictor = Evictor {
+pub const KARPENTER: Evictor = Evictor {
     name: "Karpenter",
     users: &[
         User::ServiceAccount("karpenter"),
@@ -217,7 +217,7 @@ pub(super) const GKE_UPGRADE: Evictor = Evictor {
 };
 
 /// AWS Node Termination Handler. It sets no taint by default, so each of its drains can be a Spot interruption.
-pub(crate) const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
+pub const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
     name: "AWS Node Termination Handler",
     users: &[
         User::ServiceAccount("aws-node-termination-handler"),

@@ -4,8 +4,8 @@
 //! fields, and removing the wrong pod would undo a handover. The workload's pods are therefore read before a
 //! scale-down.
 
-use crate::view::cost::CostPod;
 use crate::ownership::Record;
+use crate::view::cost::CostPod;
 
 /// A pod of the workload, from a live read.
 #[derive(Clone, Debug, PartialEq, Eq)]

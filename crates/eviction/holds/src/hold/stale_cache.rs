@@ -12,10 +12,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Facts, Request, Rules, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
-use belay_kube_rules::Moment;
 use crate::handover::default_policy;
 use crate::policy::{self, BudgetEffect, Protection};
 use crate::view::{PodPhase, PodView};
+use belay_kube_rules::Moment;
 
 /// How long a webhook replica holds a pod whose cached state is stale. A watch reconnects within seconds of an outage.
 /// A longer lag does not justify holding a pod that may not have opted in.

@@ -12,10 +12,10 @@ use super::*;
 use crate::node_removal::NodeRemoval;
 use crate::policy::Unsupported;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, VICTIM, hold, record};
-use belay_testing::after;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{IntOrPercent, Strategy};
+use belay_testing::after;
 
 /// A request, and the webhook replica's state when it arrives.
 #[derive(Clone)]

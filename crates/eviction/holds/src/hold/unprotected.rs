@@ -17,9 +17,9 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Facts, Request, Rules, decide};
 use crate::action::{Event, Reference};
 use crate::answer::{Allowed, Answer};
-use belay_kube_rules::Moment;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
+use belay_kube_rules::Moment;
 
 /// The metric's label for an eviction that the webhook should have denied.
 pub const BYPASSED: &str = "Bypassed";

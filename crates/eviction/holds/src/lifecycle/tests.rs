@@ -10,10 +10,10 @@ use crate::action::Action;
 use crate::answer::{Allowed, Answer, Held};
 use crate::policy::Unsupported;
 use crate::testing::{OLD, Scene, VICTIM, hold};
-use belay_testing::{START, after};
 use crate::view::ObjectRef;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::surge::SurgeRecord;
+use belay_testing::{START, after};
 
 /// Returns an Eviction for which Belay has been the active responder since [`START`].
 fn active() -> EvictionView {

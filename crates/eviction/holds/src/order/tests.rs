@@ -3,8 +3,8 @@ mod webhook;
 
 use super::*;
 use crate::testing::{OLD, pod};
-use belay_testing::after;
 use crate::view::{PodPhase, PodView};
+use belay_testing::after;
 
 const RULES: PodRules = PodRules {
     handover: Handover::Never,

@@ -3,8 +3,8 @@ use jiff::SignedDuration;
 use super::*;
 use crate::eviction::busy::{Decision as BusyDecision, PassReason};
 use crate::testing::{OLD, Scene, VICTIM, cordoned_long_ago, pod};
-use belay_testing::{START, after};
 use crate::view::hold::Phase;
+use belay_testing::{START, after};
 
 const REQUEST: Request<'static> = Request {
     namespace: "shop",

@@ -1,8 +1,8 @@
 use super::*;
-use belay_testing::START;
 use crate::testing::deployment;
 use crate::view::surge::{self, SurgeRecord};
 use crate::view::{IntOrPercent, ObjectRef, ScalerKind, Strategy, WorkloadKind};
+use belay_testing::START;
 
 type Case<'a> = (
     &'a str,

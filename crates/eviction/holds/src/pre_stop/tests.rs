@@ -2,8 +2,8 @@ use json_patch::PatchOperation;
 
 use super::*;
 use crate::testing::Scene;
-use belay_testing::after;
 use crate::view::{IntOrPercent, Startup};
+use belay_testing::after;
 
 fn server() -> Value {
     json!({

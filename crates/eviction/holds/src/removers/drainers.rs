@@ -10,8 +10,8 @@ use jiff::Timestamp;
 
 use super::facts::{LocalVolumeKind, PodFacts};
 use super::prediction::{Draft, Verdict};
-use belay_kube_rules::labels::BUSY_LABEL;
 use crate::evictors::Evictor;
+use belay_kube_rules::labels::BUSY_LABEL;
 
 /// Predicts a drain from the client's rules.
 pub(super) fn drain(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Draft {

@@ -8,9 +8,9 @@
 
 use super::facts::PodFacts;
 use super::prediction::{Draft, Prediction, Verdict};
+use crate::evictors::Evictor;
 use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
 use belay_kube_rules::labels::{REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
-use crate::evictors::Evictor;
 
 /// This annotation, with any value, disables the descheduler's own protections for the pod.
 const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";

@@ -6,12 +6,12 @@ use std::sync::LazyLock;
 
 use jiff::Timestamp;
 
-use crate::view::cost::{CostOwner, CostPod, Readiness};
 use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::Record;
 use crate::policy::BudgetEffect;
 use crate::testing::{cordoned_long_ago, deployment};
+use crate::view::cost::{CostOwner, CostPod, Readiness};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
 use crate::view::{

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use belay_testing::after;
 use super::cluster::{Api, Pod, ReplicaSet};
-use crate::view::cost::CostPod;
-use crate::scale_down;
 use crate::node_affinity::{self, HandoverState};
 use crate::ownership::Record;
+use crate::scale_down;
+use crate::view::cost::CostPod;
 use crate::view::{PodPhase, PodView, ReplicaSetView, Strategy};
+use belay_testing::after;
 
 /// `maxSurge`; `maxUnavailable` is 0.
 const SURGE: i32 = 1;

@@ -1,6 +1,10 @@
-//! The current value and owner of a pod's deletion cost.
+//! A pod's deletion cost, its owner, and the other fields by which a scale-down sorts the pod.
 
-pub use belay_kube_rules::scale_down::parse_cost;
+use std::sync::Arc;
+
+use belay_kube_rules::PodPhase;
+pub use belay_kube_rules::scale_down::{Readiness, parse_cost};
+use jiff::Timestamp;
 
 use crate::ownership::{self, Holder, Key, Record};
 
@@ -10,6 +14,9 @@ pub const COST_ANNOTATION: &str = belay_kube_rules::annotations::DELETION_COST;
 /// The maximum magnitude of a cost that Belay writes. At -2^27, Karpenter would treat a pod as free to disrupt. See
 /// [`belay_cost_ranking`].
 pub const MAX_COST_MAGNITUDE: i32 = 1 << 20;
+
+/// The maximum number of ranked nodes. More would leave no gaps between the ranks.
+pub const MAX_RANKED_NODES: usize = 500;
 
 /// The cost of a pod that a Scale handover holds. Among ready pods, it is deleted before any that has no cost or has a
 /// rank. No rank is this low, so the value also shows that a handover wrote it.
@@ -122,5 +129,71 @@ impl ScaleDownMark {
             CostOwner::Theirs { .. } | CostOwner::GivenUp => Self::Taken,
             CostOwner::Absent | CostOwner::Ours(_) | CostOwner::Stripped(_) => Self::Free,
         }
+    }
+}
+
+/// The state of a pod that affects deletion costs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CostPod {
+    /// `metadata.namespace`.
+    pub namespace: Arc<str>,
+    /// `metadata.name`.
+    pub name: Arc<str>,
+    /// `metadata.uid`.
+    pub uid: Arc<str>,
+    /// UID of the controlling ReplicaSet or ReplicationController. `None` for any other kind of owner.
+    pub set: Option<Arc<str>>,
+    /// `spec.nodeName`. `None` until the pod is bound.
+    pub node: Option<Arc<str>>,
+    /// `status.phase`.
+    pub phase: PodPhase,
+    /// `metadata.deletionTimestamp` is set.
+    pub terminating: bool,
+    /// The `Ready` condition.
+    pub readiness: Readiness,
+    /// The highest restart count of the pod's containers.
+    pub restarts: i32,
+    /// The highest restart count of the pod's sidecars (init containers with `restartPolicy: Always`).
+    pub sidecar_restarts: i32,
+    /// `metadata.creationTimestamp`.
+    pub created: Timestamp,
+    /// `spec.priority`, or 0 if unset.
+    pub priority: i32,
+    /// The current deletion cost annotation and its owner.
+    pub cost_owner: CostOwner,
+    /// Whether the pod must be rescheduled if its node is removed. False for DaemonSet and mirror pods.
+    pub movable: bool,
+    /// Why the pod prevents its node from being emptied, if it does.
+    pub hold: Option<PodHold>,
+    /// Since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
+    pub blocked_since: Option<Timestamp>,
+}
+
+/// Why a pod prevents its node from being emptied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PodHold {
+    /// Annotation `karpenter.sh/do-not-disrupt`, if it has not expired.
+    DoNotDisrupt,
+    /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"`.
+    NotSafeToEvict,
+    /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "on-completion"`.
+    OnCompletion,
+    /// No controller would recreate the pod.
+    Unmanaged,
+}
+
+impl CostPod {
+    /// Returns whether the ReplicaSet controller counts the pod (`pkg/controller`, `IsPodActive`).
+    pub fn is_active(&self) -> bool {
+        !self.terminating && !matches!(self.phase, PodPhase::Succeeded | PodPhase::Failed)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        matches!(self.readiness, Readiness::Ready(_))
+    }
+
+    /// Returns whether the pod is running and ready. A scale-down deletes all other pods first, whatever their values.
+    pub fn is_serving(&self) -> bool {
+        self.is_ready() && self.phase == PodPhase::Running
     }
 }

@@ -9,7 +9,9 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_busy_rules::{HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleSpec, State, WaitFor};
+use belay_busy_rules::{
+    HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleSpec, State, WaitFor,
+};
 use belay_holds::view::GroupKind;
 use belay_kube_rules::labels::MEMBER_LABEL;
 use kube::core::{Selector, SelectorExt as _};

@@ -56,7 +56,11 @@ impl Config {
             ),
             (
                 "deletionCost.nodePools",
-                check_list(&self.deletion_cost.node_pools, belay_kube_rules::node_pool::is_pool_selector, POOL),
+                check_list(
+                    &self.deletion_cost.node_pools,
+                    belay_kube_rules::node_pool::is_pool_selector,
+                    POOL,
+                ),
             ),
             (
                 "evictionHold.excludedNamespaces",

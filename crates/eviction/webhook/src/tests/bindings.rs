@@ -5,9 +5,9 @@ mod cached;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use belay_holds::view::cost::COST_ANNOTATION as COST;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
+use belay_holds::view::cost::COST_ANNOTATION as COST;
 use jiff::SignedDuration;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;

@@ -13,11 +13,11 @@ mod validation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use belay_messages::{Reason, ReasonDetail};
 use belay_objects::{
     Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources,
     RuntimeClass, SecurityPolicy,
 };
-use belay_messages::{Reason, ReasonDetail};
 
 use super::Builder;
 use replacements::Templates;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use belay_devices::Features;
-use belay_objects::{Device, DeviceAttribute, DeviceClaim, Options, ResourceSliceSpec};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Device, DeviceAttribute, DeviceClaim, Options, ResourceSliceSpec};
 
 use super::Builder;
 use crate::new_node::DeviceObjects;

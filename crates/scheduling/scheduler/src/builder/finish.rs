@@ -8,8 +8,8 @@ use std::mem;
 use std::sync::Arc;
 
 use belay_kube_rules::labels::HOSTNAME;
-use belay_objects::{Kind, Options};
 use belay_messages::Warning;
+use belay_objects::{Kind, Options};
 use jiff::Timestamp;
 
 use super::claims::DevicesBuilder;

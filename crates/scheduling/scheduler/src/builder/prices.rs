@@ -4,10 +4,10 @@ pub(super) mod offerings;
 
 use std::collections::HashMap;
 
+use crate::model::PriceSource;
 use belay_kube_rules::labels::CAPACITY_TYPE;
 use belay_objects::sizes::Size;
 use belay_objects::{InstanceType, Meta, Resources};
-use crate::model::PriceSource;
 
 use super::source::NodeSource;
 use super::{Builder, node};

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use crate::model::PriceSource;
 use belay_kube_rules::PodPhase;
 use belay_kube_rules::eviction::{Controller, PodState};
 use belay_kube_rules::labels::{HOSTNAME, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_objects as objects;
 use belay_objects::{Meta, NodeClaim, Options, Quantity, Resources};
-use crate::model::PriceSource;
 use jiff::Timestamp;
 
 use super::node::true_condition;

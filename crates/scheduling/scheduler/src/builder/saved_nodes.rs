@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_kube_rules::labels::INSTANCE_TYPE;
+use belay_messages::Warning;
 use belay_objects::{
     AutoscalerGroup, InputSource, Kind, Meta, Node, Options, Pod, ResourceSlice, ResourceSliceSpec,
 };
-use belay_messages::Warning;
 
 use super::Builder;
 use super::drain::rename;

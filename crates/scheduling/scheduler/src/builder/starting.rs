@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use belay_kube_rules::labels::INSTANCE_TYPE;
 use belay_kube_rules::node_pool::KARPENTER;
 use belay_messages::wording::abbreviated_list;
-use belay_objects::{Meta, Node, Options, ResourceSlice, ResourceSliceSpec};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Meta, Node, Options, ResourceSlice, ResourceSliceSpec};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Builder;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use belay_kube_rules::drainability::Drainability;
 use belay_kube_rules::eviction::PodState;
 use belay_kube_rules::taints::UNSCHEDULABLE;
-use belay_objects::{Object, Options, PodDisruptionBudget};
 use belay_messages::Warning;
+use belay_objects::{Object, Options, PodDisruptionBudget};
 use foldhash::fast::RandomState;
 use jiff::{SignedDuration, Timestamp};
 

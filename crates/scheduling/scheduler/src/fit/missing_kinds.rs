@@ -1,7 +1,7 @@
 //! Detects pods whose devices cannot be checked, because a kind is missing from the input.
 
-use belay_objects::Kind;
 use belay_messages::{Because, Reason};
+use belay_objects::Kind;
 
 use super::PodResult;
 use crate::ids::PodId;

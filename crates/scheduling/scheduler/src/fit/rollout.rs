@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
+use belay_messages::{Because, Reason, Warning, WarningReason};
 use belay_objects::{
     FitQuery, Gate, ManifestChanges, NewPod, Object, Options, PodCondition, PodStatus,
 };
-use belay_messages::{Because, Reason, Warning, WarningReason};
 use jiff::Timestamp;
 
 use super::spread::Spread;

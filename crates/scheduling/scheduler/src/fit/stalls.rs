@@ -1,8 +1,8 @@
 //! Selects the failures of other components that keep a pod Pending, even if it fits.
 
 use belay_messages::wording::counted;
-use belay_objects::AutoscalerGroup;
 use belay_messages::{Because, Reason};
+use belay_objects::AutoscalerGroup;
 
 use super::{PodResult, Verdict};
 use crate::builder::Stalls;

@@ -11,8 +11,8 @@ mod stalls;
 mod verdicts;
 mod volumes;
 
-use belay_objects::Pod;
 use belay_messages::Reason;
+use belay_objects::Pod;
 use serde_json::{Value, json};
 
 use super::*;

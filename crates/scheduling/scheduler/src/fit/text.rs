@@ -5,13 +5,17 @@ mod headline;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use belay_messages::{Because, Reason};
 use crate::fit::{FitReport, FreshNodes, PodFit, Verdict, WorkloadRequests};
+use crate::template::shared_text;
+use belay_messages::{Because, Reason};
 
+use belay_messages::wording::counted;
 use belay_terminal::page::{HumanReadable, Page, Row};
 use belay_terminal::words;
-use belay_terminal::words::{MAX_ROWS, first_and_count, grouped, list_within_width, omitted_members, without_name, write_omitted_count};
-use belay_messages::wording::counted;
+use belay_terminal::words::{
+    MAX_ROWS, first_and_count, grouped, list_within_width, omitted_members, without_name,
+    write_omitted_count,
+};
 
 /// The maximum number of pod groups whose reasons are shown. Each group takes several lines.
 const MAX_GROUPS: usize = 8;
@@ -65,7 +69,7 @@ impl HumanReadable for FitReport {
         );
 
         write_workloads(page, &self.workloads);
-        crate::devices_text::unpredictable(page, &self.unpredictable);
+        shared_text::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
 }
@@ -312,7 +316,7 @@ fn write_placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
 fn placement_row(pod: &PodFit) -> Row {
     let node = pod.on.as_deref().unwrap_or("-");
     let suffix = if pod.bound { " (bound)" } else { "" };
-    Row::new([label(pod), format!("{node}{suffix}")]).note(crate::devices_text::devices(&pod.devices))
+    Row::new([label(pod), format!("{node}{suffix}")]).note(shared_text::devices(&pod.devices))
 }
 
 /// `pool` is set if the pods are on new nodes.

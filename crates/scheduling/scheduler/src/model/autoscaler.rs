@@ -6,9 +6,9 @@ use std::str::FromStr;
 use belay_kube_rules::annotations::SafeToEvict;
 use belay_kube_rules::drainability;
 use belay_messages::wording::abbreviated_list;
+use belay_messages::{Warning, WarningReason};
 use belay_objects::autoscaler_flags::UNREADABLE;
 use belay_objects::{AutoscalerGroup, KubernetesVersion};
-use belay_messages::{Warning, WarningReason};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ids::NodeId;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use belay_devices::{
     Allocation, AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage,
 };
-use belay_objects as objects;
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects as objects;
 
 use super::expression::Expression;
 use super::shape::NodeTerm;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use belay_messages::ReasonDetail;
 use belay_objects::{
     DeviceClass, DeviceTaintRule, InstanceType, ResourceClaim, ResourceClaimTemplate, ResourceSlice,
 };
-use belay_messages::ReasonDetail;
 
 use crate::model::overhead::DaemonOverhead;
 use crate::model::saved_nodes::SavedRows;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use belay_kube_rules::labels::{KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_kube_rules::node_pool::KARPENTER;
-use belay_objects as objects;
 use belay_messages::Reason;
+use belay_objects as objects;
 
 use super::predictor::{EmptyNode, NewNodeSpec, Predictor};
 use super::reference_node::ReferenceNode;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use belay_devices::Usage;
-use belay_objects::{InstanceType, ResourceSliceSpec};
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects::{InstanceType, ResourceSliceSpec};
 
 use super::input::{DaemonPod, PredictorInput};
 use super::published::PublishedDevices;

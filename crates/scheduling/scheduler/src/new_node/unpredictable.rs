@@ -1,8 +1,8 @@
 //! Determines whether a failed device allocation on a new node is certain, or whether the outcome is unpredictable.
 
 use belay_devices::{AllocationError, ClaimError, ClaimSpecId, DeviceId};
-use belay_objects::Kind;
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects::Kind;
 
 use crate::model::claims::{Devices, PodClaims, SelectedDevices, Unallocated};
 use crate::model::machine::{Machine, Origin, reference_pool_name};

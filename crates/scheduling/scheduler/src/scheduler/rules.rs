@@ -1,6 +1,6 @@
 //! The choices in which kube-scheduler, the autoscalers and Belay's own search differ.
 
-use crate::scheduler::Search;
+use crate::scheduler::limits::Search;
 
 use super::limits::PlacementLimits;
 use crate::model::Cluster;

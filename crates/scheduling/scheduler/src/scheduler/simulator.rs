@@ -13,7 +13,7 @@ mod replacement;
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::scheduler::{Destinations, Isolation, Search};
+use crate::scheduler::limits::{Destinations, Isolation, Search};
 use belay_messages::ReasonDetail;
 
 use super::filters::{Cycle, Filter, SelectorFailed, may_fit_later};

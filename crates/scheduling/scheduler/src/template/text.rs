@@ -1,12 +1,17 @@
 //! Text output of `belay template`. The free capacity of each new node comes first, then the pods that use the rest.
 
+use crate::template::shared_text;
+use crate::template::{
+    NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+};
 use belay_messages::Warning;
-use crate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
+use belay_messages::wording::counted;
 use belay_terminal::page::{HumanReadable, Page, Row, Tone};
 use belay_terminal::words;
-use belay_terminal::words::{MAX_ROWS, grouped, list_within_width, omitted_members, write_omitted_count};
-use belay_messages::wording::counted;
+use belay_terminal::words::{
+    MAX_ROWS, grouped, list_within_width, omitted_members, write_omitted_count,
+};
 
 impl HumanReadable for TemplateReport {
     fn write(&self, page: &mut Page) {
@@ -28,7 +33,7 @@ impl HumanReadable for TemplateReport {
             write_template(page, node, warnings);
         }
 
-        crate::devices_text::unpredictable(page, &self.unpredictable);
+        shared_text::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
 }
@@ -156,7 +161,7 @@ fn pod_row(pod: &TemplatePod) -> Row {
         .requests
         .iter()
         .filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
-    let mut details = vec![amounts(other_requests), crate::devices_text::devices(&pod.devices)];
+    let mut details = vec![amounts(other_requests), shared_text::devices(&pod.devices)];
     details.retain(|detail| !detail.is_empty());
     row.note(details.join("; "))
 }

@@ -7,11 +7,12 @@ use jiff::Timestamp;
 use super::pods::KnownPod;
 use super::{AssumedPod, Cluster, NamespacedName, name_of};
 use crate::ranking::Ranking;
-use belay_holds::scale_down;
 use crate::values::{at_bind, spread_over};
-use belay_holds::view::cost::CostPod;
+use crate::view::bound_to;
 use crate::view::{LOWEST_PRIORITY, NodeFacts, SetView};
+use belay_holds::scale_down;
 use belay_holds::view::cost::CostOwner;
+use belay_holds::view::cost::CostPod;
 
 impl Cluster {
     /// Returns every pod that needs a write.
@@ -86,7 +87,7 @@ impl Cluster {
         let cost_owner = value.map_or(pod.cost_owner, CostOwner::Ours);
         let bound = CostPod {
             cost_owner,
-            ..pod.bound_to(node, now)
+            ..bound_to(pod, node, now)
         };
         let assumed = AssumedPod {
             pod: bound,

@@ -1,5 +1,6 @@
 use super::*;
 use crate::testing::node;
+use belay_kube_rules::node_pool::is_pool_selector;
 
 #[test]
 fn entries_match_by_pool_pattern_or_labels() {
@@ -30,7 +31,7 @@ fn entries_match_by_pool_pattern_or_labels() {
             pool: pool.map(Into::into),
             ..node("n1", "west-1")
         };
-        assert!(is_valid(entry), "{entry}");
+        assert!(is_pool_selector(entry), "{entry}");
         assert_eq!(selects(entry, &node), expected, "{entry} and {pool:?}");
     }
 }
@@ -48,6 +49,6 @@ fn unmatchable_entries_are_invalid() {
         "tier=a, b=c",
         "tier in (a)",
     ] {
-        assert!(!is_valid(entry), "{entry}");
+        assert!(!is_pool_selector(entry), "{entry}");
     }
 }

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use super::super::testing::*;
 use super::super::*;
-use belay_testing::{after, runner};
 use belay_holds::view::PodPhase;
+use belay_testing::{after, runner};
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -379,7 +379,7 @@ proptest! {
 /// starting pod can add one, and pods that have been unready for long are deleted first.
 fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(), TestCaseError> {
     let is_ignored = |at: &usize| {
-        world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none()
+        world.options.is_down(&world.pods[*at], world.now) || world.pods[*at].node.is_none()
     };
     let mut order = world.removal(set);
     order.retain(|at| !is_ignored(at));

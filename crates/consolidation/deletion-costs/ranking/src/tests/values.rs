@@ -2,8 +2,8 @@
 
 use super::super::testing::*;
 use super::super::*;
-use belay_testing::after;
 use belay_holds::view::PodPhase;
+use belay_testing::after;
 
 fn spread(name: &str, replicas: i32) -> SetView {
     SetView {

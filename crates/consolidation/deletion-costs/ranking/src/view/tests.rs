@@ -3,6 +3,7 @@
 use super::*;
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, Record};
+use belay_holds::view::cost::CostOwner;
 use belay_holds::view::cost::{COST_ANNOTATION, HELD_POD_COST, parse_cost};
 
 #[test]
@@ -140,11 +141,11 @@ fn pods_created_in_one_period_settle_together() {
     // The test clock starts on the hour.
     for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
         assert!(
-            pod_created_at(created).is_young(&options, after(until - 1)),
+            options.is_young(&pod_created_at(created), after(until - 1)),
             "{created}"
         );
         assert!(
-            !pod_created_at(created).is_young(&options, after(until)),
+            !options.is_young(&pod_created_at(created), after(until)),
             "{created}"
         );
     }

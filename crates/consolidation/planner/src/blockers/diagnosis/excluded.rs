@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_messages::Reason;
 use belay_messages::wording::{MAX_SHOWN, abbreviated_list, counted, plural};
 use belay_plan::PlanOptions;
-use belay_messages::Reason;
 use belay_scheduler::ids::{NodeId, PoolId};
 use belay_scheduler::model::{Cluster, PoolKind};
 use belay_scheduler::scheduler::{Place, Simulator};

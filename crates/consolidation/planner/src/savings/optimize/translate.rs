@@ -8,13 +8,13 @@ use belay_kube_rules::labels::ZONE;
 use belay_packing::{
     Budget, Class, Family, Group, MAX_RESOURCES, Node, Offer, Problem, Rule, Step,
 };
-use belay_scheduler::scheduler::{Destinations, Isolation};
 use belay_plan::PlanOptions;
 use belay_scheduler::ids::{Id, NodeId, PodId, PoolId};
 use belay_scheduler::model::requirement::Requirement;
 use belay_scheduler::model::{Cluster, Pod, PoolKind, Resource};
 use belay_scheduler::names::Name;
 use belay_scheduler::node_set::NodeSet;
+use belay_scheduler::scheduler::{Destinations, Isolation};
 use belay_scheduler::scheduler::{Level, Replay, levels, required_level};
 
 use super::filters::{self, NewNodeNeeds};

@@ -1,8 +1,8 @@
 //! Nominated pods, attachment limits, declared features and pod-level resizes.
 
 use belay_kube_rules::labels::INSTANCE_TYPE;
-use belay_plan::{Plan, PlanOptions};
 use belay_messages::Reason;
+use belay_plan::{Plan, PlanOptions};
 use belay_scheduler::testing::Scene;
 use serde_json::{Value, json};
 

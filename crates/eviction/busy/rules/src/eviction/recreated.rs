@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use belay_holds::eviction::busy::{Decision, ReplicaMemory};
 use super::Facts;
-use belay_holds::answer::{Answer, Held};
 use crate::node_drain::NodeDrain;
 use crate::time::saturating_add;
-use belay_kube_rules::Moment;
+use belay_holds::answer::{Answer, Held};
+use belay_holds::eviction::busy::{Decision, ReplicaMemory};
 use belay_holds::hold::Request;
+use belay_kube_rules::Moment;
 
 /// The reason of the only denial that is sent with HTTP 404 instead of 429.
 pub const ORIGINAL_POD_GONE: &str = "OriginalPodGone";

@@ -30,8 +30,6 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Input, ObservedPod, Plan, normal_event, warning_event};
-use belay_holds::action::{Action, Event};
-use belay_holds::answer::format_time;
 use crate::describe::describe_state;
 use crate::evictor_timeout::evictor_timeout_warning;
 use crate::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
@@ -39,6 +37,8 @@ use crate::objects::{BusyPod, OwnerLookup};
 use crate::rule::{OnBusy, OnIdle, State};
 use crate::state::StateReason;
 use crate::time::{earliest, saturating_add};
+use belay_holds::action::{Action, Event};
+use belay_holds::answer::format_time;
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
 use belay_holds::history;
 use belay_holds::node_removal;

@@ -8,8 +8,8 @@ use crate::create::first_hints;
 use crate::hints::{DO_NOT_DISRUPT, SAFE_TO_EVICT};
 use crate::testing::{Scene, all_hints, format_plan, patch, preset_rule};
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION};
-use belay_testing::after;
 use belay_holds::view::PodPhase;
+use belay_testing::after;
 
 /// Returns a pod as it appears in its create request, without a UID, node or status.
 fn new_pod(phase: &str) -> Scene {

@@ -10,21 +10,21 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use serde_json::json;
 
-use belay_holds::answer::{Allowed, Answer, Held};
-use belay_holds::eviction::busy::{Decision, PassReason, ReplicaMemory, Step};
 use crate::eviction::{Facts, ReadSource, decide};
 use crate::hints::BUSY_SINCE;
 use crate::node_drain::NodeDrain;
 use crate::testing::{Scene, hold, moment, rule_of};
 use crate::{OnBusy, OnIdle, OnUnknown, State};
-use belay_kube_rules::Moment;
+use belay_holds::answer::{Allowed, Answer, Held};
+use belay_holds::eviction::busy::{Decision, PassReason, ReplicaMemory, Step};
 use belay_holds::evictors;
 use belay_holds::evictors::Evictor;
 use belay_holds::hold::{Request, Rules};
 use belay_holds::ownership::Key;
-use belay_testing::after;
 use belay_holds::view::PodPhase;
 use belay_holds::view::hold::{HoldReason, HoldView, Outcome, Phase};
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// An eviction request, and the replica's state when it arrives.
 #[derive(Clone)]

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use crate::hints;
-use belay_kube_rules::annotations::DELETION_COST;
 use crate::hints::{HintState, desired};
 use crate::testing::all_hints;
 use crate::{AutoscalerHint, HintSwitches};
 use belay_holds::ownership::Key;
+use belay_kube_rules::annotations::DELETION_COST;
 use belay_testing::after;
 
 const SINCE: &str = "belay.dev/busy-since=2026-11-30T14:00:00Z";
@@ -220,8 +220,10 @@ fn hint_values_are_valid_for_their_readers() {
                     .expect("safe-to-evict is always set");
                 assert!(["true", "false", "on-completion"].contains(&safe));
                 // Karpenter sums these costs, and a value beyond 2^20 would dominate the sum.
-                let cost = value(Key::annotation(belay_kube_rules::annotations::DELETION_COST))
-                    .map(|cost| cost.parse::<i32>().unwrap());
+                let cost = value(Key::annotation(
+                    belay_kube_rules::annotations::DELETION_COST,
+                ))
+                .map(|cost| cost.parse::<i32>().unwrap());
                 assert!(cost.is_none_or(|cost| cost.abs() <= 1 << 20));
             }
         }

@@ -2,13 +2,13 @@
 
 use jiff::SignedDuration;
 
-use belay_holds::action::Action;
 use crate::reconcile::{Input, NodeDrain, Plan, reconcile};
 use crate::testing::{Scene, format_plan, hold};
 use crate::{OnBusy, OnIdle};
-use belay_testing::after;
+use belay_holds::action::Action;
 use belay_holds::view::PodPhase;
 use belay_holds::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
+use belay_testing::after;
 
 const BUSY: &str = "w-pod1-busy";
 const RETIRE: &str = "w-pod1-retire";

@@ -25,11 +25,13 @@ use self::laws::Invariants;
 use self::replicas::Replica;
 use crate::create::first_hints;
 use crate::testing::{all_hints, bump, worker, worker_rule};
-use crate::{AutoscalerHint, BusyPod, HintSwitches, Owner, OwnerLookup, Rule, RuleSpec, StateInputs};
+use crate::{
+    AutoscalerHint, BusyPod, HintSwitches, Owner, OwnerLookup, Rule, RuleSpec, StateInputs,
+};
 use belay_holds::ownership::Key;
-use belay_testing::after;
 use belay_holds::view::PodPhase;
 use belay_holds::view::hold::HoldView;
+use belay_testing::after;
 
 /// The settings of one history.
 #[derive(Clone, Copy, Debug)]

@@ -10,7 +10,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::testing::{PRESETS, preset_rule, preset_rules};
-use crate::{BusyPod, OnIdle, OnUnknown, Owner, OwnerLookup, Rule, RuleSpec, State, StateInputs, evaluate_state};
+use crate::{
+    BusyPod, OnIdle, OnUnknown, Owner, OwnerLookup, Rule, RuleSpec, State, StateInputs,
+    evaluate_state,
+};
 use belay_holds::view::PodPhase;
 
 /// Compiles a preset rule without its startup grace period, which other tests cover.

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 
-use belay_holds::action::Action;
-use belay_kube_rules::labels::BUSY_LABEL;
 use crate::hints::{BUSY_SINCE, DO_NOT_DISRUPT, SAFE_TO_EVICT};
-use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
 use crate::reconcile::{Plan, remove_hints};
 use crate::testing::{Scene, all_hints, bump, format_plan, patch};
 use crate::{AutoscalerHint, HintSwitches, OnUnknown};
+use belay_holds::action::Action;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION};
-use belay_testing::after;
 use belay_holds::view::{ObjectRef, PodPhase};
+use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
+use belay_kube_rules::labels::BUSY_LABEL;
+use belay_testing::after;
 
 const FREE: &[&str] = &["cluster-autoscaler.kubernetes.io/safe-to-evict=true"];
 

@@ -11,9 +11,9 @@ use crate::members::Condition::{NeedsSameNode, NotReady, Ready, Terminating, Uns
 use crate::members::Member;
 use crate::testing::{Scene, rule_of};
 use crate::{OwnerRule, Related, RelatedRule, RuleSpec, State, StateReason, WaitFor};
-use belay_testing::after;
 use belay_holds::view::GroupKind;
 use belay_holds::view::hold::{HoldReason, Outcome};
+use belay_testing::after;
 
 /// An ordinal, a condition, and the condition's age in seconds.
 type Other = (u32, Condition, i64);
@@ -134,10 +134,7 @@ fn stateful_set_determines_the_desired_members() {
 
 #[test]
 fn recovery_rule_sets_no_hints_and_removes_those_of_an_earlier_rule() {
-    assert_eq!(
-        stateful_set(&[]).plan(),
-        crate::reconcile::Plan::default()
-    );
+    assert_eq!(stateful_set(&[]).plan(), crate::reconcile::Plan::default());
     let mut held = stateful_set(&[]).holding(HoldReason::Busy, 0);
     held.settle();
     assert_eq!(held.pod, stateful_set(&[]).pod);

@@ -5,8 +5,8 @@ use serde_json::{Value as Json, json};
 
 use crate::testing::{Scene, preset_rule, rule_of};
 use crate::{OnUnknown, RuleSpec, State, StateReason, Verdict};
-use belay_testing::after;
 use belay_holds::view::PodPhase;
+use belay_testing::after;
 
 fn span(seconds: i64) -> SignedDuration {
     SignedDuration::from_secs(seconds)

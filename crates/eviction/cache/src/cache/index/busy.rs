@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_busy_rules::reconcile::NodeDrain;
-use belay_busy_rules::{BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs, evaluate_state};
+use belay_busy_rules::{
+    BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs, evaluate_state,
+};
 use belay_holds::view::hold::{HoldReason, HoldView, hold_name};
 use belay_holds::view::{GroupKind, PodView};
 use jiff::Timestamp;

@@ -248,7 +248,10 @@ async fn unreadable_item_is_skipped_with_warning() {
     .await;
     let cluster = cluster.unwrap();
     let [warning] = cluster.info.input_warnings().try_into().unwrap();
-    assert_eq!(warning.reason, belay_messages::WarningReason::UnreadableObject);
+    assert_eq!(
+        warning.reason,
+        belay_messages::WarningReason::UnreadableObject
+    );
     assert!(
         warning
             .message

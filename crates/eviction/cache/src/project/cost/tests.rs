@@ -2,8 +2,8 @@
 
 mod objects;
 
-use belay_holds::view::cost::PodHold;
 use belay_cost_ranking::cluster::Labels;
+use belay_holds::view::cost::PodHold;
 use belay_kube_rules::annotations::SAFE_TO_EVICT;
 use serde_json::{Value, json};
 

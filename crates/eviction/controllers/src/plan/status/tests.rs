@@ -1,5 +1,8 @@
-use belay_plan::{BlockerReport, Change, CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Move, NewNodeReport, NodeVerdict, Obstacle, PlanVerdict, Prices, Step, Target};
 use belay_messages::{Reason, Unread, Warning};
+use belay_plan::{
+    BlockerReport, Change, CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Move,
+    NewNodeReport, NodeVerdict, Obstacle, PlanVerdict, Prices, Step, Target,
+};
 use belay_resources::ConsolidationPlanStatus;
 use serde_json::json;
 

@@ -16,8 +16,8 @@
 //! | `0.7.0-baseline.json` | commit `6cf3dba2` | `belay forecast --all --from 0.7.0.json -o json` |
 
 use belay_forecast::{Baseline, Drain, NodeSelection, Query};
-use belay_plan::PlanOptions;
 use belay_messages::{Reason, WarningReason};
+use belay_plan::PlanOptions;
 
 use super::*;
 

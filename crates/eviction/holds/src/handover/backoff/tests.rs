@@ -1,7 +1,7 @@
 use crate::policy::Mode;
 use crate::testing::Scene;
-use belay_testing::after;
 use crate::view::{Starting, Startup};
+use belay_testing::after;
 
 fn back_off(scene: &mut Scene, name: &str) {
     scene.named(name).startup = Startup::Underway(Box::new(Starting {

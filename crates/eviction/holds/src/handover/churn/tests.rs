@@ -1,9 +1,9 @@
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
 use crate::testing::{KARPENTER_USER, OLD, Scene, cordoned_long_ago, hold};
-use belay_testing::after;
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
+use belay_testing::after;
 
 /// Returns a completed handover that Karpenter requested at this second, and that took 50 seconds.
 fn handover(node: &str, second: i64) -> HoldView {

@@ -2,9 +2,9 @@ use super::*;
 use crate::handover::plan::Outlook;
 use crate::policy::{Consent, Mode};
 use crate::testing::{OLD, Scene, cordoned_long_ago, pod};
-use belay_testing::{START, after};
 use crate::view::hold::Outcome;
 use crate::view::{PodPhase, Starting, Startup};
+use belay_testing::{START, after};
 
 type Change = fn(&mut Scene);
 

@@ -2,9 +2,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
-use belay_testing::{START, after, runner};
 use crate::view::hold::HoldTrigger;
 use crate::view::{Startup, Strategy};
+use belay_testing::{START, after, runner};
 
 const STARTING: &str = "ReplacementNotReady detached";
 const DONE: &str = "HandedOver evicted";

@@ -3,9 +3,9 @@ use crate::drain::{DEFAULT_ABANDON_AFTER, ends_at};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, OnBlocked};
 use crate::testing::{KARPENTER_USER, Scene, cordoned_long_ago, describe_plan};
-use belay_testing::{START, after};
 use crate::view::DoNotDisruptValue;
 use crate::view::hold::{HoldTrigger, Outcome};
+use belay_testing::{START, after};
 
 /// The age of the pods when their eviction is requested.
 const AGE: u32 = 1000;

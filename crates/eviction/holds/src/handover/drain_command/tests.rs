@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{Scene, describe_plan};
-use belay_testing::after;
 use crate::view::{HoldMark, Spread, Strategy};
+use belay_testing::after;
 
 fn drained() -> Scene {
     let mut scene = Scene::crowded(Mode::Detach, 1);

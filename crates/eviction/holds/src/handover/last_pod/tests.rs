@@ -2,10 +2,10 @@ use super::*;
 use crate::action::Action;
 use crate::handover::plan::Outlook;
 use crate::policy::{Mode, OnBlocked};
-use belay_testing::{START, after};
 use crate::testing::Scene;
 use crate::view::hold::Outcome;
 use crate::view::{PodPhase, Starting, Startup};
+use belay_testing::{START, after};
 
 /// The only pod took 10 seconds to start, and its replacement runs on `node-2` without being ready.
 fn unready() -> Scene {

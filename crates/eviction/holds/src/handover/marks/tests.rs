@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{Scene, describe_plan};
-use belay_testing::after;
 use crate::view::{HoldMark, Spread};
+use belay_testing::after;
 
 const CLUSTER_AUTOSCALER: &str = "system:serviceaccount:kube-system:cluster-autoscaler";
 

@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::Scene;
-use belay_testing::after;
 use crate::view::surge::SurgeRecord;
+use belay_testing::after;
 
 fn auto(scene: Scene) -> Scene {
     scene.with(|scene| scene.settings().is_auto = true)

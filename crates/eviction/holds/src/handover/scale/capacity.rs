@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 
 use super::scale_target::ScaleTarget;
-use crate::view::cost::Readiness;
 use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::situation;
 use crate::handover::{LivePod, Workload, min_ready};
 use crate::view::PodView;
+use crate::view::cost::Readiness;
 use crate::view::surge::SurgeRecord;
 
 /// The availability of a pod that is neither terminating nor finished.

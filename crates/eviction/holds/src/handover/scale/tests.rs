@@ -10,20 +10,20 @@ mod surge;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::view::cost::{COST_ANNOTATION, CostPod, HELD_POD_COST, Readiness};
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection};
-use belay_testing::{START, after};
 use crate::testing::{deployment, describe_plan, hold, pod, protection, replica_set, workload};
+use crate::view::cost::{COST_ANNOTATION, CostPod, HELD_POD_COST, Readiness};
 use crate::view::hold::{HoldStatus, HoldView, Phase};
 use crate::view::surge::SurgeRecord;
 use crate::view::{
     AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, ScaleDownMark,
 };
+use belay_testing::{START, after};
 
 use jiff::Timestamp;
 

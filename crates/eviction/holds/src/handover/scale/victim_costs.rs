@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST};
-use crate::scale_down;
 use crate::handover::{LivePod, Plan, Workload};
 use crate::ownership::{self, Key, Removals};
+use crate::scale_down;
+use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST};
 use crate::view::{ObjectRef, PodView, ScaleDownMark};
 
 /// The pods that should be marked with the lowest deletion cost.

@@ -3,9 +3,9 @@
 use crate::action::Action;
 use crate::policy::OnFailure;
 use crate::testing::{OLD, Scene, VICTIM, describe_plan, hold, pod};
-use belay_testing::after;
 use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
+use belay_testing::after;
 
 /// Asserts the planned status and Event reasons for a scene's only hold.
 fn check_actions(table: Vec<(&str, Scene, &[&str])>) {

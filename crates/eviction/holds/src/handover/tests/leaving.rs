@@ -10,9 +10,9 @@ use crate::handover::{HandoverRules, Workload};
 use crate::node_removal::{NodeRemoval, SignalSummary};
 use crate::policy::{Mode, Trigger};
 use crate::testing::{OLD, Scene, VICTIM, describe_plan, hold, pod};
-use belay_testing::{START, after, runner};
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
+use belay_testing::{START, after, runner};
 
 /// A scene with the removal state of `node-1`.
 #[derive(Clone)]

@@ -7,9 +7,9 @@ use crate::evictors::KARPENTER;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
 use crate::testing::{OLD, Scene, cordoned_long_ago, hold, pod};
-use belay_testing::{START, after};
 use crate::view::hold::{HoldView, Outcome};
 use crate::view::{DoNotDisruptMark, DoNotDisruptValue, Strategy};
+use belay_testing::{START, after};
 
 /// Karpenter terminates the node of the only pod, and has requested no eviction. Holds can last until second 900.
 fn expiring() -> Scene {

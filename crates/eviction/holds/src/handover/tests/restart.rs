@@ -2,10 +2,10 @@
 
 use crate::action::Action;
 use crate::testing::{NEW, OLD, Scene, VICTIM, describe_plan, hold, pod, record, replica_set};
-use belay_testing::after;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{ObjectRef, PodPhase, Strategy};
+use belay_testing::after;
 
 /// Compares each scene's plan with the expected lines. An empty line separates sequences.
 fn check(table: Vec<(&str, Scene, &[&str])>) {

@@ -3,8 +3,8 @@
 use crate::handover::Situation;
 use crate::handover::situation::Replacement;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, pod, replica_set};
-use belay_testing::after;
 use crate::view::{PodPhase, PodView, Strategy};
+use belay_testing::after;
 
 fn describe_situation(situation: &Situation<'_>) -> String {
     match situation {

@@ -4,9 +4,9 @@ use super::*;
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::testing::{NEW, Scene, pod, replica_set};
-use belay_testing::{START, after};
 use crate::view::hold::HoldTrigger;
 use crate::view::{Gate, PodPhase, Starting, Startup};
+use belay_testing::{START, after};
 
 const NO_HELP: Outlook = Outlook {
     is_node_being_added: false,

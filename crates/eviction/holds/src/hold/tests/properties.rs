@@ -10,8 +10,8 @@ use proptest::strategy::Strategy;
 
 use crate::hold::*;
 use crate::testing::{OLD, Scene, VICTIM, hold, record};
-use belay_testing::{after, runner};
 use crate::view::hold::Phase;
+use belay_testing::{after, runner};
 
 /// One request, and the cache contents when it arrives.
 #[derive(Clone, Debug)]

@@ -1,8 +1,8 @@
 use super::*;
 use crate::policy::Mode;
-use belay_testing::{START, after};
 use crate::testing::Scene;
 use crate::view::HoldMark;
+use belay_testing::{START, after};
 
 struct Case {
     scene: Scene,

@@ -1,6 +1,6 @@
 use super::*;
-use belay_testing::{START, after};
 use crate::testing::{deployment, pod};
+use belay_testing::{START, after};
 
 fn applied(
     before: Option<bool>,

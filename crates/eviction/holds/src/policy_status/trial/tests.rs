@@ -1,8 +1,8 @@
 use super::*;
-use belay_testing::START;
 use crate::testing::Scene;
 use crate::view::hold::Phase;
 use crate::view::{AutoscalerView, HoldMark, ScalerKind, Strategy};
+use belay_testing::START;
 
 #[test]
 fn only_auto_has_a_second_method_and_only_if_it_can_work() {

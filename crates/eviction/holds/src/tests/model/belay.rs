@@ -10,15 +10,15 @@ use super::{ByUid, Queue, World};
 use crate::action::Action;
 use crate::answer::{Allowed, Answer};
 use crate::drain::LocalHoldState;
-use belay_kube_rules::Moment;
 use crate::handover::HandoverRules;
 use crate::handover::plan::{Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::hold::{Decision, Facts, Request, Rules};
 use crate::policy::{Protection, Settings, Source};
-use belay_testing::after;
 use crate::view::ObjectRef;
 use crate::view::hold::Phase;
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// The TTL of completed holds in the model.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);

@@ -10,10 +10,10 @@ use super::users::UserAction;
 use super::{Config, World};
 use crate::answer::{Allowed, Answer};
 use crate::policy::OnFailure;
-use belay_testing::{after, runner};
 use crate::view::PodView;
 use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::{Outcome, Phase};
+use belay_testing::{after, runner};
 
 /// Generates one second of activity without failures: controllers run in any order, repeatedly, with stale caches.
 fn activity() -> impl Strategy<Value = Vec<Step>> {

@@ -11,9 +11,9 @@ use super::cluster::{Lag, NODES};
 use super::users::UserAction;
 use super::{Config, World};
 use crate::policy::OnFailure;
-use belay_testing::runner;
 use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::Outcome;
+use belay_testing::runner;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug)]

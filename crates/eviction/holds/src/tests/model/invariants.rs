@@ -8,13 +8,13 @@ use super::belay::{EvictionAttempt, is_release};
 use super::cluster::ClusterState;
 use crate::answer::{Allowed, Answer};
 use crate::drain::{DEFAULT_ABANDON_AFTER, Drain};
-use belay_kube_rules::Moment;
 use crate::handover::Plan;
 use crate::hold::{Decision, UNRECORDED_GRACE};
-use belay_testing::after;
 use crate::view::PodView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Outcome};
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// A replica's index, its restart count, and a held pod's UID.
 type HoldKey = (usize, u32, String);

@@ -10,8 +10,8 @@ use crate::evictors::{CLUSTER_AUTOSCALER, Evictor, KARPENTER};
 use crate::handover::plan::Outlook;
 use crate::node_removal::{NodeRemoval, SignalSummary};
 use crate::policy::OnFailure;
-use belay_testing::{after, runner};
 use crate::view::{PodPhase, Starting, Startup};
+use belay_testing::{after, runner};
 
 /// An exception releases the pod after a minute. The rest is for the controllers' steps.
 const EXCEPTION_APPLIES_WITHIN: i64 = 70;

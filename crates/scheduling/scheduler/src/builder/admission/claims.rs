@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use belay_objects::{Claim, Kind, Meta, PodSpec, ResourceClaimSpec};
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects::{Claim, Kind, Meta, PodSpec, ResourceClaimSpec};
 
 use super::quota::Quotas;
 use super::rejection;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use belay_objects::{Kind, PodSpec, PriorityClass};
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects::{Kind, PodSpec, PriorityClass};
 
 use super::{Admission, insert_missing, rejection};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_objects::{Kind, Quantity, ResourceQuota, Resources};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Kind, Quantity, ResourceQuota, Resources};
 
 use super::quota::Quotas;
 use super::usage::pod_amounts;

@@ -1,10 +1,10 @@
 //! The LimitRanger admission plugin (`plugin/pkg/admission/limitranger/admission.go`).
 
+use belay_messages::{Reason, ReasonDetail};
 use belay_objects::quantity::format_amount;
 use belay_objects::{
     ContainerResources, Kind, LimitRangeItem, PersistentVolumeClaim, PodSpec, Quantity, Resources,
 };
-use belay_messages::{Reason, ReasonDetail};
 
 use super::{Admission, containers, containers_mut, insert_missing, rejection, validation};
 use crate::builder::requests::pod_totals;

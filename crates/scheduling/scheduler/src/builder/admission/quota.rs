@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use belay_messages::{Reason, ReasonDetail};
 use belay_objects::quantity::format_amount;
 use belay_objects::{PodSpec, Quantity, ResourceQuota};
-use belay_messages::{Reason, ReasonDetail};
 
 use super::rejection;
 use super::usage::Usage;

@@ -8,11 +8,11 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use belay_messages::{Reason, ReasonDetail, Warning};
 use belay_objects::{
     Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, SecurityViolations,
     Workload,
 };
-use belay_messages::{Reason, ReasonDetail, Warning};
 use foldhash::HashMap;
 
 use super::quota::{Creation, Quotas};

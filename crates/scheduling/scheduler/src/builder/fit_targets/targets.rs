@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use belay_objects::{Kind, Meta, PodCondition, QueriedWorkload};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Kind, Meta, PodCondition, QueriedWorkload};
 
 use super::workloads::WorkloadRequests;
 use crate::builder::admission::{Creation, Quotas};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use belay_kube_rules::eviction::Controller;
 use belay_messages::wording::abbreviated_list;
-use belay_objects::{Annotations, AutoscalerGroup};
 use belay_messages::{Warning, WarningReason};
+use belay_objects::{Annotations, AutoscalerGroup};
 
 use super::files::{SavedNode, SavedNodes};
 use crate::new_node::published::PublishedDevices;

@@ -1,7 +1,7 @@
 //! Starting nodes, unpredictable labels, the limits of node groups, incomplete input and feature gates.
 
-use belay_objects::{AutoscalerGroup, FitQuery};
 use belay_messages::WarningReason;
+use belay_objects::{AutoscalerGroup, FitQuery};
 use serde_json::{Value, json};
 
 use crate::builder::Builder;

@@ -1,7 +1,7 @@
 //! Verdicts, names, workloads and warnings.
 
-use belay_objects::QueriedWorkload;
 use belay_messages::{Warning, WarningReason};
+use belay_objects::QueriedWorkload;
 
 use super::*;
 use crate::testing::devices::{own, request};

@@ -1,8 +1,8 @@
 //! Static volumes, storage capacity and the PersistentVolume controller.
 
 use belay_kube_rules::labels::{HOSTNAME, ZONE};
-use belay_objects::{FitQuery, Kind, Options};
 use belay_messages::WarningReason;
+use belay_objects::{FitQuery, Kind, Options};
 use serde_json::{Value, json};
 
 use crate::fit::{FitReport, fit};

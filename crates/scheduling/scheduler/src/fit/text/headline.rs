@@ -1,12 +1,12 @@
 //! The first line of `belay fit`.
 
-use belay_messages::WarningReason;
 use crate::fit::{FitReport, PodFit, Verdict};
+use crate::template::shared_text;
+use belay_messages::WarningReason;
 
 use super::{Pools, label, pool_of, stalls};
-use belay_terminal::page::{Page, Tone};
-use belay_terminal::words;
 use belay_messages::wording::counted;
+use belay_terminal::page::{Page, Tone};
 
 pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
     let stalled = report.pods.iter().filter(|pod| is_stalled(pod)).count();
@@ -30,7 +30,7 @@ pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
             let (verdict, rest) = for_one_pod(pod, pools);
             page.verdict(&label(pod), verdict, tone, &format!("{rest}{caveat}"));
             if !pod.devices.is_empty() {
-                page.line(2, &crate::devices_text::devices(&pod.devices));
+                page.line(2, &shared_text::devices(&pod.devices));
             }
         }
         _ => {

@@ -1,6 +1,8 @@
-use belay_messages::{Because, Reason, Warning, WarningReason};
-use crate::fit::{FitReport, FreshNode, FreshNodes, PodFit, Verdict, WorkloadClaim, WorkloadRequests};
+use crate::fit::{
+    FitReport, FreshNode, FreshNodes, PodFit, Verdict, WorkloadClaim, WorkloadRequests,
+};
 use crate::template::AllocatedDevice;
+use belay_messages::{Because, Reason, Warning, WarningReason};
 
 use belay_terminal::page::{HumanReadable as _, Page};
 

@@ -1,8 +1,8 @@
 //! Explains why a replacement pod finds no node, and whether that depends on kube-scheduler's earlier choices.
 
+use belay_messages::Reason;
 use belay_messages::wording::MAX_SHOWN;
 use belay_objects::Kind;
-use belay_messages::Reason;
 
 use super::Placer;
 use super::occupancy::Origin;

@@ -1,7 +1,7 @@
 //! Finds the labels that a pod depends on and that a new node may not have.
 
-use belay_messages::wording::abbreviated_list;
 use belay_messages::Reason;
+use belay_messages::wording::abbreviated_list;
 
 use crate::model::Cluster;
 use crate::model::expression::Expression;

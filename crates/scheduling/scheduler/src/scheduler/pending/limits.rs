@@ -1,8 +1,8 @@
 //! The limits that stop an autoscaler from adding a node for a pending pod.
 
+use belay_messages::{Reason, ReasonDetail};
 use belay_objects::Quantity;
 use belay_objects::quantity::humanize;
-use belay_messages::{Reason, ReasonDetail};
 
 use super::Scheduler;
 use crate::ids::PodId;

@@ -1,8 +1,8 @@
 //! Explains why a pending pod does not fit on one new node.
 
 use belay_messages::wording::abbreviated_list;
-use belay_objects::quantity::humanize;
 use belay_messages::{Reason, ReasonDetail};
+use belay_objects::quantity::humanize;
 
 use super::labels::{LabelObstacle, label_mismatches};
 use crate::ids::PodId;

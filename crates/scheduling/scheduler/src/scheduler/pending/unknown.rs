@@ -1,10 +1,10 @@
 //! Determines whether the input is sufficient to conclude that no new node accepts a pod.
 
 use belay_kube_rules::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
-use belay_messages::wording::abbreviated_list;
 use belay_kube_rules::{node_group, node_pool};
-use belay_objects::Kind;
+use belay_messages::wording::abbreviated_list;
 use belay_messages::{Because, Reason, ReasonDetail};
+use belay_objects::Kind;
 
 use super::Scheduler;
 use super::labels::{is_provider_label, label_mismatches};

@@ -1,7 +1,7 @@
 //! Places pods on the single replacement node that a command (a set of nodes to remove) can launch.
 
+use crate::scheduler::limits::Isolation;
 use belay_kube_rules::labels::ZONE;
-use crate::scheduler::Isolation;
 
 use super::{Cause, Simulator};
 use crate::ids::PodId;

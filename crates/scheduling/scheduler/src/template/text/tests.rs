@@ -1,7 +1,10 @@
 use std::collections::BTreeMap;
 
+use crate::template::{
+    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport,
+    TemplateTaint, Unpredictable,
+};
 use belay_messages::{Reason, Warning, WarningReason};
-use crate::template::{AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint, Unpredictable};
 
 use belay_terminal::page::{HumanReadable as _, Page};
 

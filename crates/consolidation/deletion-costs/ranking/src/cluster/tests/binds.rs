@@ -4,8 +4,8 @@ use jiff::SignedDuration;
 
 use super::super::*;
 use super::api::*;
-use belay_holds::view::cost::CostOwner;
 use crate::testing::{HOSTNAME, ZONE, spread_constraint};
+use belay_holds::view::cost::CostOwner;
 
 /// Creates three zones with one node each, and a ReplicaSet that is spread over them.
 fn zones() -> (Api, Cluster) {

@@ -4,10 +4,10 @@ use jiff::SignedDuration;
 
 use super::super::*;
 use super::api::*;
-use belay_holds::view::cost::{PodHold, Readiness};
 use crate::{Protection, Verdict};
-use belay_testing::after;
 use belay_holds::view::PodPhase;
+use belay_holds::view::cost::{PodHold, Readiness};
+use belay_testing::after;
 
 type Mutation<'a> = &'a dyn Fn(&mut Api);
 

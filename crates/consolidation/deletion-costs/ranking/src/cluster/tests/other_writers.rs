@@ -5,8 +5,8 @@ use jiff::SignedDuration;
 use super::super::*;
 use super::api::*;
 use crate::testing::{ZONE, spread_constraint};
-use belay_holds::view::cost::CostOwner;
 use crate::{Protection, Verdict};
+use belay_holds::view::cost::CostOwner;
 use belay_testing::after;
 
 /// Creates `web` with three pods on each of two nodes, and `api` with three on the first. All values are written.

@@ -4,10 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::super::*;
-use crate::testing::{HOSTNAME, ZONE, spread_constraint};
 use crate::Constraint;
-use belay_holds::view::cost::PodHold;
+use crate::testing::{HOSTNAME, ZONE, spread_constraint};
 use belay_holds::view::PodPhase;
+use belay_holds::view::cost::PodHold;
 
 pub(super) const ZONES: [&str; 3] = ["a", "b", "c"];
 pub(super) const NODES: usize = 7;

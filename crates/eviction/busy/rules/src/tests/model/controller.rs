@@ -1,9 +1,9 @@
 //! The simulated controller. It reads lagging caches, writes with preconditions and loses its memory on restart.
 
 use super::{Cache, Lag, World};
-use belay_holds::action::Action;
 use crate::reconcile::{ControllerMemory, Input, NodeDrain, Plan, reconcile};
 use crate::testing::patch;
+use belay_holds::action::Action;
 use belay_testing::after;
 
 /// How long completed holds are retained.

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use super::controller::WriteOutcome;
 use super::{Cache, Lag, World};
-use belay_holds::answer::Answer;
 use crate::State;
 use crate::eviction::{Facts, ReadSource, decide};
-use belay_holds::eviction::busy::{ReplicaMemory, Step};
 use crate::hints::BUSY_SINCE;
-use belay_kube_rules::Moment;
+use belay_holds::answer::Answer;
+use belay_holds::eviction::busy::{ReplicaMemory, Step};
 use belay_holds::hold::{Request, Rules};
 use belay_holds::ownership::{Holder, Key, Record, holder};
-use belay_testing::after;
 use belay_holds::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldView, hold_name};
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// A webhook replica.
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 use super::*;
-use belay_testing::START;
 use crate::view::ObjectRef;
 use crate::view::ScalerKind;
 use crate::view::surge::SurgeRecord;
+use belay_testing::START;
 
 fn raised_autoscaler(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
     AutoscalerView {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::answer::Answer;
-use belay_kube_rules::Moment;
 use crate::hold::{Facts, Request, Rules, decide};
+use belay_kube_rules::Moment;
 
 pub(super) fn answer(stage: &Stage) -> Answer {
     let workload = stage.workload();

@@ -8,16 +8,16 @@ use proptest::prelude::*;
 use super::super::*;
 use crate::action::Action;
 use crate::answer::Answer;
-use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
 use crate::drain::LocalHoldState;
-use belay_kube_rules::Moment;
 use crate::handover::{HandoverRules, LivePod};
 use crate::hold::{self, Facts, Request, Rules};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{self, Mode};
 use crate::testing::{NEW, OLD, Scene, pod, replica_set};
-use belay_testing::{START, after, runner};
+use crate::view::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
 use crate::view::{DeploymentStatus, PodPhase, ScaleDownMark, Starting, Startup};
+use belay_kube_rules::Moment;
+use belay_testing::{START, after, runner};
 
 /// The seconds between the requests of the eviction client.
 const RETRY: i64 = 5;

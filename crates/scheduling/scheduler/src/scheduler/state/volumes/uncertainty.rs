@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_objects::Quantity;
 use belay_messages::{Because, Reason, Warning, WarningReason};
+use belay_objects::Quantity;
 
 use super::Binding;
 use crate::ids::{NodeId, PodId};

@@ -8,20 +8,20 @@ use jiff::SignedDuration;
 use super::World;
 use crate::action::Action;
 use crate::answer::Answer;
-use crate::view::cost::COST_ANNOTATION;
 use crate::drain::LocalHoldState;
-use belay_kube_rules::Moment;
 use crate::handover::LivePod;
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::hold::{Facts, Request, Rules, decide};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
-use belay_testing::after;
 use crate::testing::cluster::{Cache, ClusterState, Lag};
 use crate::view::ScalerKind;
+use crate::view::cost::COST_ANNOTATION;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 use crate::view::surge::SurgeRecord;
+use belay_kube_rules::Moment;
+use belay_testing::after;
 
 /// How long completed holds are kept here.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);

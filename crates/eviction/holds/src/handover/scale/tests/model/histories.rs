@@ -8,8 +8,8 @@ use super::belay::{Fault, HISTORY};
 use super::{Config, NODES, REPLICAS, World};
 use crate::handover::HandoverRules;
 use crate::testing::cluster::Lag;
-use belay_testing::runner;
 use crate::view::hold::HoldView;
+use belay_testing::runner;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug)]

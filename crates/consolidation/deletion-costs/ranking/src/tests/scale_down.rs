@@ -1,10 +1,10 @@
 use jiff::SignedDuration;
 
-use super::*;
-use crate::view::cost::Readiness;
-use belay_cost_ranking::testing::pod;
+use crate::testing::pod;
+use belay_holds::scale_down::order;
+use belay_holds::view::PodPhase;
+use belay_holds::view::cost::{CostPod, Readiness};
 use belay_testing::{START, after};
-use crate::view::PodPhase;
 
 type Mutation = fn(&mut CostPod);
 
