@@ -11,8 +11,8 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use belay_cache::clock::Clock;
-use belay_cache::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::clock::Clock;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_testing::TempDir;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ impl FakeApiServer {
             .env("BELAY_CONFIG", self.folder.path().join("config.yaml"))
             .env("BELAY_LISTEN", listen.to_string())
             .env("BELAY_ADMIN_LISTEN", admin.to_string())
-            .env("BELAY_LOG", "warn,belay_cache::watch=error")
+            .env("BELAY_LOG", "warn,belay_client::watch=error")
             .stdout(Stdio::null());
         let mut process = Process::start(&mut command)?;
         process.wait_until("the webhook is ready", || is_ready(admin).then_some(()))?;

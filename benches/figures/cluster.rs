@@ -1,12 +1,12 @@
 //! A large synthetic cluster. Objects are generated as JSON, then parsed and projected as in the `belay` binary.
 
-use belay_cache::cache::costs::{CostSink, DeletionCostCache, TeeSink};
-use belay_cache::cache::index::{Index, IndexSink, ObservedNode};
+use belay_cost_controller::cache::{CostSink, DeletionCostCache, TeeSink};
+use belay_cache::index::{Index, IndexSink, ObservedNode};
 use belay_cache::project;
-use belay_cache::project::cost::CostExclusions;
+use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::project::intern::Interner;
-use belay_cache::watch::Sink as _;
-use belay_cache::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_client::watch::Sink as _;
+use belay_cache::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
 use belay_cost_ranking::Options;
 use belay_cost_ranking::cluster::{Cluster, KnownPod};
 use belay_holds::view::PodView;
@@ -138,14 +138,14 @@ fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
             view: project::node(&node),
             at: now(),
         };
-        let mut facts = project::cost::node(&node, now());
+        let mut facts = belay_cost_controller::project::node(&node, now());
         interner.node(&mut observed.view);
         interner.node_facts(&mut facts);
         (Some(observed), Some(facts))
     });
     sinks.replace(nodes.collect());
     let sets = (0..size.sets()).map(set).map(|set| {
-        let (mut view, mut known) = (project::replica_set(&set), project::cost::set(&set));
+        let (mut view, mut known) = (project::replica_set(&set), belay_cost_controller::project::set(&set));
         interner.replica_set(&mut view);
         interner.replica_set_uid(&mut known.set.uid);
         (Some(view), Some(known))
@@ -162,7 +162,7 @@ fn pod_views(
     (0..size.pods).map(move |index| {
         let pod = pod(size, index);
         let mut view = project::pod(&pod, true);
-        let mut known = project::cost::pod(&pod, &CostExclusions::default(), now());
+        let mut known = belay_cost_controller::project::pod(&pod, &CostExclusions::default(), now());
         interner.pod(Some(&mut view), Some(&mut known));
         (Some(view), Some(known))
     })

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use belay_cache::cache::objects::Objects;
-use belay_cache::watch::Sink as _;
+use belay_plan_controller::objects::Objects;
+use belay_client::watch::Sink as _;
 use belay_objects::{Kind, Node, Options, Pod};
 use belay_plan::PlanOptions;
 use belay_planner::{plan, savings};

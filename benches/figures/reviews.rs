@@ -1,6 +1,6 @@
 //! The admission requests for the load benchmarks, and the workload that they refer to.
 
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use belay_cache::cache::index::{Index, IndexSink, Policy, PolicyTarget};
-use belay_cache::metrics::Metrics;
+use belay_cache::index::{Index, IndexSink, Policy, PolicyTarget};
+use belay_metrics::Metrics;
 use belay_cache::project;
 use belay_cache::settings::Settings;
-use belay_cache::tasks::Tasks;
-use belay_cache::watch::Sink as _;
-use belay_resources::config::Config;
+use belay_client::tasks::Tasks;
+use belay_client::watch::Sink as _;
+use belay_config::Config;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::{Handlers, fail_open, router, runtime};
 use rustls::pki_types::pem::PemObject as _;

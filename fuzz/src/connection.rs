@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use belay_cache::client::parsers;
+use belay_client::connection::parsers;
 use http::Uri;
 
 use super::{assert_one_line, split_first_line, text, utf16};

@@ -55,7 +55,7 @@ fn targets_pass_on_seeds_and_corrupted_seeds() {
 fn config_and_expression_seeds_are_valid() {
     for (name, seed) in seeds(repository(), "config").unwrap() {
         let text = String::from_utf8(seed).unwrap();
-        let config = belay_resources::config::Config::parse(name.as_ref(), &text).unwrap();
+        let config = belay_config::Config::parse(name.as_ref(), &text).unwrap();
         assert_eq!(config.busy_hints.enabled, name != "default.yaml", "{name}");
     }
     for (name, seed) in seeds(repository(), "expression").unwrap() {

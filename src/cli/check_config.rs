@@ -13,7 +13,7 @@ use super::output::{OutputArgs, write_err};
 use belay_cache::live::schemas;
 use belay_input::Cause;
 use belay_input::parsing::{MAX_OBJECT_BYTES, read_text};
-use belay_resources::config::{Config, ConfigError, Mistake, Schemas};
+use belay_config::{Config, ConfigError, Mistake, Schemas};
 use belay_terminal::page::{HumanReadable, Page, Tone};
 
 pub(super) const HELP: &str = "Examples:

@@ -7,8 +7,9 @@ use clap::{Args, ValueHint};
 use kube::Client;
 use tokio::sync::OnceCell;
 
-use belay_cache::client::{self, ClientConfig, ClientError, ProxyEnvironment};
-use belay_resources::config::parse_duration;
+use belay_client::connection;
+use belay_client::connection::{ClientConfig, ClientError, ProxyEnvironment};
+use belay_config::parse_duration;
 
 use super::output::write_err;
 
@@ -90,7 +91,7 @@ impl ConnectArgs {
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
         let create = async || {
             let config = self.config().await?;
-            let client = client::for_cli(config, &ProxyEnvironment::from_process())?;
+            let client = connection::for_cli(config, &ProxyEnvironment::from_process())?;
             anyhow::Ok(client)
         };
         let client = self.connection.client.get_or_try_init(create).await?;
@@ -104,7 +105,7 @@ impl ConnectArgs {
 
     /// Like [`Self::connect_and_describe`], for a command that can outlast its connections and its login.
     pub(super) async fn connect_for_long_run(&self) -> anyhow::Result<(Client, String)> {
-        let client = client::for_long_run(self.config().await?, &ProxyEnvironment::from_process())?;
+        let client = connection::for_long_run(self.config().await?, &ProxyEnvironment::from_process())?;
         Ok((client, self.describe().await?))
     }
 

@@ -1,5 +1,7 @@
 //! `belay crds`: prints the CustomResourceDefinitions.
 
+#[cfg(test)]
+mod tests;
 use anyhow::Context as _;
 
 use super::output::write_out;

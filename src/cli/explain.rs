@@ -4,7 +4,7 @@ mod subject;
 
 use std::path::PathBuf;
 
-use belay_forecast_input::explain::Explainer;
+use belay_explain::Explainer;
 use belay_holds::view::WorkloadKind;
 use belay_input::Ignore;
 use clap::{Args, ValueHint};

@@ -8,7 +8,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use belay_forecast_input::input::{Input, add_warnings, answer_fit, is_pending};
+use belay_scheduler_input::{Input, add_warnings, answer_fit, is_pending};
 use belay_input::Source;
 use belay_manifests::{Manifests, NewObjects};
 use belay_objects::{FitQuery, Kind, Object, Pod};

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use belay_devices::Features;
-use belay_forecast_input::input::Input;
+use belay_scheduler_input::Input;
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
-use belay_resources::config::PreferencesConfig;
+use belay_config::PreferencesConfig;
 use belay_scheduler::Builder;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;

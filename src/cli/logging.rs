@@ -44,7 +44,7 @@ pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
 /// Like [`start`], but the default filter omits watch failures, for a command that shows them in its own output.
 pub(super) fn start_without_watches(args: &LogArgs) -> anyhow::Result<()> {
     let rust_log =
-        std::env::var("RUST_LOG").unwrap_or_else(|_| "info,belay_cache::watch=off".to_owned());
+        std::env::var("RUST_LOG").unwrap_or_else(|_| "info,belay_client::watch=off".to_owned());
     let filter = filter(args.log.as_deref(), Some(&rust_log))?;
     start_with(args, filter);
     Ok(())

@@ -12,11 +12,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
-use belay_cache::apply::Applier;
-use belay_cache::cache::index::Index;
-use belay_cache::lease::{self, Leadership};
-use belay_cache::rate::TokenBucket;
-use belay_cache::watch::{settled, synced};
+use belay_writes::Applier;
+use belay_cache::index::Index;
+use belay_client::lease;
+use belay_client::lease::Leadership;
+use belay_client::rate::TokenBucket;
+use belay_client::watch::{settled, synced};
 use belay_controllers::Shared;
 
 /// The options that only the controller has.

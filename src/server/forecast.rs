@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use belay_forecast::Forecast;
 use tokio::net::TcpListener;
 use webhook_server::Server;

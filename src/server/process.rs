@@ -15,20 +15,20 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::admin::{self, Admin, Condition};
-use belay_cache::cache::costs::DeletionCostCache;
-use belay_cache::cache::index::{Index, WorkloadKey};
-use belay_cache::client;
-use belay_cache::clock::Clock;
-use belay_cache::metrics::Metrics;
-use belay_cache::populate::{
-    WatchNeeds, start_watches, watch_busy_inputs, watch_consolidation_plan, watch_cost_inputs,
-};
-use belay_cache::project::cost::CostExclusions;
+use belay_cost_controller::cache::DeletionCostCache;
+use belay_cache::index::{Index, WorkloadKey};
+use belay_client::connection;
+use belay_client::clock::Clock;
+use belay_metrics::Metrics;
+use belay_cache::populate::{WatchNeeds, start_watches, watch_busy_inputs};
+use belay_cost_controller::watches::{watch_consolidation_plan, watch_cost_inputs};
+use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::settings::{self, Settings};
-use belay_cache::tasks::Tasks;
-use belay_cache::watch::discovery::Resources;
-use belay_cache::watch::{Health, RuleHealth, Watches};
-use belay_resources::config::{Config, ConsolidationMode, RuleSelector};
+use belay_client::tasks::Tasks;
+use belay_client::watch::discovery::Resources;
+use belay_client::watch::{Health, Watches};
+use belay_cache::rule_health::RuleHealth;
+use belay_config::{Config, ConsolidationMode, RuleSelector};
 
 /// The state that both servers start with.
 pub(super) struct Process {
@@ -115,7 +115,7 @@ impl Process {
             ..
         } = startup;
         let index = index.with_controller(WorkloadKey::for_controller(&config, &options.namespace));
-        let client = client::connect()?;
+        let client = connection::connect()?;
         let settings = Settings::from_config(&config, &options.namespace);
         let settings = Arc::new(ArcSwap::from_pointee(settings));
 

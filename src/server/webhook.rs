@@ -14,19 +14,19 @@ use webhook_certs::{CertResolver, ClientAuth, Jitter, LeafRequest};
 
 use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
-use belay_cache::cache::index::Index;
-use belay_cache::cache::steering::SteeringCache;
-use belay_cache::cache::trust::Trust;
-use belay_cache::client;
+use belay_cache::index::Index;
+use belay_execute_controller::steering::cache::SteeringCache;
+use belay_cache::trust::Trust;
+use belay_client::connection;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::populate::{detect_eviction_requests, watch_services};
-use belay_cache::tasks::lower_thread_priority;
-use belay_cache::watch;
-use belay_resources::config::{Certs, CertsMode};
-use belay_webhook::bindings::BindingState;
+use belay_client::tasks::lower_thread_priority;
+use belay_client::watch;
+use belay_config::{Certs, CertsMode};
+use belay_cost_controller::bindings::BindingState;
 use belay_webhook::leaf::{ServingLeaf, Source};
 use belay_webhook::recorder::Recorder;
-use belay_webhook::steering::SteeringState;
+use belay_execute_controller::steering::SteeringState;
 use belay_webhook::{Handlers, fallback, router, runtime, server_options};
 use webhook_server::{Server, Telemetry};
 
@@ -98,8 +98,8 @@ async fn serve(
     }
 
     // A connection is driven by the runtime that opened it, so live reads need a separate client from the watches.
-    let live_client = client::connect()?;
-    let fallback_client = client::connect_unpooled()?;
+    let live_client = connection::connect()?;
+    let fallback_client = connection::connect_unpooled()?;
     let live = LiveReader::new(live_client.clone(), process.resources.clone())
         .with_fallback(fallback_client);
 

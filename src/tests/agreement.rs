@@ -5,7 +5,7 @@ mod cases;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use belay_cache::testing::{ApiServer, Reply};
+use belay_client::testing::{ApiServer, Reply};
 use belay_forecast::{
     Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query,
     Severity,
@@ -13,17 +13,17 @@ use belay_forecast::{
 use belay_input::{Cluster, Progress, Source};
 use belay_messages::Reason;
 use belay_plan::PlanOptions;
-use belay_resources::testing::REQUIRED_KEYS;
+use belay_config::testing::REQUIRED_KEYS;
 use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
 use belay_testing::TempDir;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use self::cases::{Case, NAMESPACE, NODE, POD};
-use belay_forecast_input::explain::Explainer;
+use belay_explain::Explainer;
 use belay_forecast_input::forecast::ForecastInput;
 use belay_forecast_input::forecast::installation::Installation;
-use belay_forecast_input::input::Input;
+use belay_scheduler_input::Input;
 
 const CASES: usize = 500;
 

@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use belay_resources::config::{
-    Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas,
-};
+use belay_config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas};
 use serde_json::{Value, json};
 
 use crate::busy;

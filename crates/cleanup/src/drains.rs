@@ -1,8 +1,9 @@
 //! Removes the annotations and the label that an unfinished `belay drain` left on a node. The node can be in
 //! maintenance, so it remains cordoned. The nodes and pods of a run that is still active are skipped.
 
-use belay_cache::apply::{ApplyError, belay_patch_params, describe_pod, with_timeout};
-use belay_cache::client::nodes;
+use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
+use belay_writes::describe_pod;
+use belay_client::connection::nodes;
 use belay_cache::held_pod;
 use belay_cache::project::object_ref;
 use belay_drain::{AbandonedClaims, LiveRuns, leftovers};

@@ -28,8 +28,8 @@ use kube::Client;
 use self::report::Cleaned;
 pub use self::report::Report;
 pub use self::stop::Installation;
-use belay_cache::apply::ApplyError;
-use belay_cache::rate::TokenBucket;
+use belay_client::call::ApplyError;
+use belay_client::rate::TokenBucket;
 
 /// Maximum number of passes over all pods. A later pass finds pods that an in-flight webhook request annotated, and
 /// retries pods whose update conflicted.

@@ -4,8 +4,8 @@
 
 use std::fmt::Debug;
 
-use belay_cache::apply::ApplyError;
-use belay_cache::paging::read_pages;
+use belay_client::call::ApplyError;
+use belay_client::paging::read_pages;
 use kube::Api;
 use kube::api::{ListParams, ObjectList, ObjectMeta, PartialObjectMeta};
 use serde::de::DeserializeOwned;

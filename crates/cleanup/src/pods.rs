@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use belay_busy_rules::hints;
-use belay_cache::apply::{patch_held_pod, with_timeout};
+use belay_writes::patch_held_pod;
+use belay_client::call::with_timeout;
 use belay_cache::held_pod::{self, Changes};
 use belay_cache::project::object_ref;
-use belay_cache::rate::TokenBucket;
+use belay_client::rate::TokenBucket;
 use belay_drain::{AbandonedClaims, LiveRuns};
 use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
 use belay_holds::hold::is_in_scope;

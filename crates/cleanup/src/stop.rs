@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::read_error;
-use belay_cache::apply::{ApplyError, belay_patch_params, with_timeout};
+use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
 
 /// Timeout for the controller to stop or roll out. Termination takes at most 30 seconds, but a rollout pulls an image.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(3);

@@ -5,7 +5,7 @@
 //! full, because the replica count must come from the version that is patched.
 
 use anyhow::Context as _;
-use belay_forecast_input::advice::with_advice;
+use belay_scheduler_input::advice::with_advice;
 use belay_holds::handover::min_ready::{self, MIN_READY_LABEL};
 use belay_holds::hold::is_in_scope;
 use belay_holds::view::ScalerKind;
@@ -16,15 +16,15 @@ use kube::{Api, Client, ResourceExt as _};
 use super::lists::select_metadata;
 use super::report::Cleaned;
 use super::{Keep, Pass, read_error};
-use belay_cache::apply::{
-    ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge,
-};
-use belay_cache::clock::Clock;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_writes::{min_ready_patch, scaler_resource, write_surge};
+use belay_cache::project::autoscaler::scaled_object_kind;
+use belay_client::clock::Clock;
 use belay_cache::project;
 use belay_cache::project::autoscaler::is_owned_by_scaled_object;
 use belay_cache::project::object_ref;
-use belay_cache::rate::TokenBucket;
-use belay_cache::watch::discovery::{Resources, ServedKind, look_up};
+use belay_client::rate::TokenBucket;
+use belay_client::watch::discovery::{Resources, ServedKind, look_up};
 
 /// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
 const SCALER_KINDS: [ScalerKind; 4] = [

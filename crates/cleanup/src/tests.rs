@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::pods::cleanup_changes;
 use super::*;
-use belay_cache::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 
 const RECORD: &str = r#"{"karpenter.sh/do-not-disrupt":"true","label:belay.dev/busy":"true"}"#;
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use belay_forecast::{Baseline, Forecast};
 use belay_forecast_input::forecast::installation::{Installation, load_config};
 use belay_forecast_input::forecaster::Forecaster;
-use belay_forecast_input::input::Input;
+use belay_scheduler_input::Input;
 use belay_input::{Cluster, Ignore, Source};
 use belay_manifests::{ChangeSet, Manifests, Purpose};
 use belay_messages::{Warning, WarningReason};

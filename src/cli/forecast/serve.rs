@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{bail, ensure};
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use belay_forecast::{Forecast, Gap, Severity};
 
 use super::args::ForecastArgs;

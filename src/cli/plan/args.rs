@@ -4,10 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use belay_plan::{MinSavings, PlanOptions};
-use belay_resources::config::{
-    Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig,
-    parse_duration,
-};
+use belay_config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig, parse_duration};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;

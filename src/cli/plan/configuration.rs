@@ -7,9 +7,8 @@ use anyhow::Context as _;
 use belay_input::parsing::read_text;
 use belay_input::{Configuration, Source};
 use belay_plan::NamespaceExclusions;
-use belay_resources::config::{
-    ConfigError, Consolidation, ConsolidationMode, parse_namespace_exclusions,
-};
+use belay_config::{ConfigError, Consolidation, ConsolidationMode};
+use belay_plan_controller::exclusions::parse_namespace_exclusions;
 
 /// The configured settings of a plan.
 #[derive(Default)]

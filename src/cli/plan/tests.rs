@@ -2,7 +2,7 @@ use std::path::Path;
 
 use belay_messages::Reason;
 use belay_plan::MinSavings;
-use belay_resources::config::Consolidation;
+use belay_config::Consolidation;
 use belay_scheduler::scheduler::Search;
 use clap::Parser;
 

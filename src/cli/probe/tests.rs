@@ -3,7 +3,7 @@
 use clap::Parser as _;
 
 use super::*;
-use belay_cache::testing::{ApiServer, Reply};
+use belay_client::testing::{ApiServer, Reply};
 
 fn reached(replica: &str) -> ProbeOutcome {
     Verdict::Reached {

@@ -8,19 +8,17 @@ use tokio::task::JoinHandle;
 use super::{ControllerOptions, plans};
 use crate::server::Options;
 use crate::server::process::Process;
-use belay_cache::cache::index::WorkloadKey;
-use belay_cache::cache::trust::Trust;
+use belay_cache::index::WorkloadKey;
+use belay_cache::trust::Trust;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::probe::Prober;
 use belay_cache::populate::watch_evictions;
-use belay_cache::project::cost::CostExclusions;
-use belay_cache::watch::Health;
+use belay_cache::project::scale_down::CostExclusions;
+use belay_client::watch::Health;
 use belay_controllers::queue::PendingWrites;
-use belay_controllers::{
-    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, history,
-    policies, probe, standby, unprotected,
-};
-use belay_resources::config::CertsMode;
+use belay_controllers::{OwnPod, Shared, certificates, config_check, eviction_requests, handover, history, policies, probe, standby, unprotected};
+use belay_busy_hints::controller;
+use belay_config::CertsMode;
 
 /// The running control loops.
 pub(super) struct ControlLoops {
@@ -118,21 +116,21 @@ impl ControllerFactory<'_> {
     }
 
     /// Creates the controller that maintains the hints on busy pods.
-    fn busy(&self) -> busy::Controller {
-        busy::Controller {
+    fn busy(&self) -> controller::Controller {
+        controller::Controller {
             shared: self.shared.clone(),
             rule_selectors: Arc::clone(&self.process.rule_selectors),
             rule_health: self.process.rule_health.clone(),
             own_pod: self.own_pod(),
             pending_writes: PendingWrites::default(),
-            state: busy::ControllerState::default(),
+            state: controller::ControllerState::default(),
         }
     }
 
     /// Creates the controller that maintains deletion costs. Returns `None` if they are disabled.
-    fn deletion_costs(&self) -> Option<costs::Controller> {
+    fn deletion_costs(&self) -> Option<belay_cost_controller::Controller> {
         let cost_cache = self.process.costs.as_ref()?;
-        Some(costs::Controller::new(
+        Some(belay_cost_controller::Controller::new(
             self.shared.clone(),
             cost_cache.costs.clone(),
             cost_cache.health.clone(),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use crate::server::process::Process;
-use belay_controllers::busy_pods::BusyPods;
-use belay_controllers::plan::{Controller, Planner, Publisher};
-use belay_controllers::{Shared, execute};
-use belay_resources::config::ConsolidationMode;
+use belay_plan_controller::busy_pods::BusyPods;
+use belay_plan_controller::{Controller, Planner, Publisher};
+use belay_controllers::Shared;
+use belay_config::ConsolidationMode;
 
 /// Starts the tasks, unless `consolidation.mode` is `Off`. They run until [`Process::terminate`] is canceled. `owner`
 /// is the ClusterRole that owns the ConsolidationPlan.
@@ -56,7 +56,7 @@ pub(super) fn start(
     };
     let plan_task = tasks.spawn("plans", plans.run(terminate.clone()));
 
-    let commands = execute::Controller::new(shared.clone(), planner, config, busy_pods);
+    let commands = belay_execute_controller::Controller::new(shared.clone(), planner, config, busy_pods);
     let command_task = tasks.spawn("commands", commands.run(terminate.clone()));
 
     vec![cache_task, plan_task, command_task]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use belay_cache::watch::mounted;
-use belay_resources::config::CertsMode;
+use belay_client::watch::mounted;
+use belay_config::CertsMode;
 use jiff::SignedDuration;
 use webhook_certs::{external, leaf, plan};
 

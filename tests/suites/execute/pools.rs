@@ -71,7 +71,7 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
         let price = cluster.namespace("price").await?;
         let mut values = values("Execute", &[ns, &free, &drivers, &price]);
         values["consolidation"]["maxConcurrent"] = json!(2);
-        values["logLevel"] = json!("info,belay_controllers::execute::validate=debug");
+        values["logLevel"] = json!("info,belay_execute_controller::validate=debug");
         let (belay, blocked, free, drivers, price) = tokio::try_join!(
             cluster.install_belay(values),
             Oversized::create(ns),

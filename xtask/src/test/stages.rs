@@ -140,11 +140,11 @@ const CERTIFICATES: &[&str] = &[
 /// The code that executes a consolidation plan, and its tests.
 const EXECUTION: &[&str] = &[
     "crates/cleanup/src/commands.rs",
-    "crates/eviction/cache/src/apply/commands",
-    "crates/eviction/controllers/src/execute",
+    "crates/consolidation/execute/controller/src/writes",
+    "crates/consolidation/execute/controller/src",
     "crates/consolidation/execute/steps/src",
     "crates/consolidation/planner/src/execute",
-    "crates/eviction/webhook/src/steering.rs",
+    "crates/consolidation/execute/controller/src/steering.rs",
     "tests/suites/execute",
 ];
 
@@ -263,8 +263,8 @@ pub(super) static STAGES: &[Stage] = &[
         .needs(&[Need::Karpenter])
         .subject(EXECUTION),
     suite("cost", Tier::Release, &["cost::"], [2, 1]).subject(&[
-        "crates/eviction/cache/src/cache/costs",
-        "crates/eviction/controllers/src/costs",
+        "crates/consolidation/deletion-costs/controller/src/cache",
+        "crates/consolidation/deletion-costs/controller/src",
         "crates/consolidation/deletion-costs/ranking/src",
         "tests/suites/cost",
     ]),
@@ -370,7 +370,7 @@ pub(super) static STAGES: &[Stage] = &[
     .subject(&["tests/suites/default_policy/load.rs"]),
     suite("busy", Tier::Release, &["busy::"], [1, 1]).subject(&[
         "crates/cleanup/",
-        "crates/eviction/controllers/src/busy",
+        "crates/eviction/busy/hints/src/controller",
         "tests/suites/busy/",
     ]),
     suite("setbacks", Tier::Extended, &["setbacks::"], [1, 4]),

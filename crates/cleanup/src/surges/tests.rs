@@ -1,7 +1,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::testing::{self, ApiServer, Kind, RecordedRequest, Reply};
+use belay_cache::testing;
+use belay_client::testing::{ApiServer, Kind, RecordedRequest, Reply};
 
 fn object(kind: &str, name: &str, annotation: Option<&str>, spec: &Value) -> Value {
     let mut meta = json!({"namespace": "shop", "name": name, "uid": format!("uid of {name}"), "resourceVersion": "7"});

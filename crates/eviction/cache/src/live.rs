@@ -2,10 +2,7 @@
 
 pub mod busy_rule;
 pub mod capacity;
-pub mod commands;
 pub mod handover;
-pub mod karpenter_metrics;
-pub mod karpenter_version;
 mod members;
 mod permissions;
 pub mod pinned;
@@ -13,7 +10,5 @@ mod placement;
 pub mod pods;
 mod policies;
 pub mod probe;
-pub mod recreation;
 pub mod removal;
 pub mod schemas;
-pub mod snapshot;

@@ -14,7 +14,7 @@ use belay_holds::lifecycle;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ScalerKind, WorkloadKind};
 use belay_kube_rules::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
-use belay_resources::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
+use belay_config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_resources::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -24,24 +24,19 @@ use kube::runtime::watcher;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
-use crate::apply::scaled_object;
-use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
-use crate::cache::index::{
-    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
-    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
-    TerminationSink, TerminationSource,
-};
-use crate::clock::Clock;
-use crate::project::cost::CostExclusions;
+use crate::project::autoscaler::scaled_object_kind;
+use belay_cost_controller::cache::{CostSink, DeletionCostCache, TeeSink};
+use crate::index::{AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink, NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink, TerminationSink, TerminationSource};
+use belay_client::clock::Clock;
+use crate::project::scale_down::CostExclusions;
 use crate::project::intern::Interner;
 use crate::project::node_claim::node_claim;
 use crate::project::{self, termination};
-use crate::watch::discovery::{self, Resources, WatchedKind};
-use crate::watch::subset::{
-    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
-    ReplicationControllerSubset, ServiceSubset,
-};
-use crate::watch::{Health, RuleHealth, Sink, Watches};
+use belay_client::watch::discovery;
+use belay_client::watch::discovery::{Resources, WatchedKind};
+use crate::subset::{AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset, ServiceSubset};
+use belay_client::watch::{Health, Sink, Watches};
+use crate::rule_health::RuleHealth;
 
 /// The enabled capabilities, which determine the kinds that a server watches.
 pub struct WatchNeeds {
@@ -137,7 +132,7 @@ pub fn start_watches(
     }
     if costs {
         let project =
-            |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
+            |set: &ReplicationControllerSubset| Some(belay_cost_controller::project::replication_controller(set));
         let sink = CostSink(needs.costs.clone());
         watch_all(watches, "ReplicationControllers", project, sink);
     }
@@ -175,7 +170,7 @@ impl SharedWatches<'_> {
 
         let project = move |pod: &PodSubset| {
             let mut view = holds.then(|| project::pod(pod, costs));
-            let mut cost_pod = costs.then(|| project::cost::pod(pod, &exclusions, Clock::wall()));
+            let mut cost_pod = costs.then(|| belay_cost_controller::project::pod(pod, &exclusions, Clock::wall()));
             interner.pod(view.as_mut(), cost_pod.as_mut());
             Some((view, cost_pod))
         };
@@ -188,7 +183,7 @@ impl SharedWatches<'_> {
         let interner = Arc::clone(&self.interner);
 
         let project = move |node: &NodeSubset| {
-            let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
+            let mut cost = costs.then(|| belay_cost_controller::project::node(node, Clock::wall()));
             let mut observed = holds.then(|| ObservedNode {
                 view: project::node(node),
                 at: Clock::wall(),
@@ -211,7 +206,7 @@ impl SharedWatches<'_> {
         let interner = Arc::clone(&self.interner);
 
         let project = move |set: &ReplicaSetSubset| {
-            let mut cost = costs.then(|| project::cost::set(set));
+            let mut cost = costs.then(|| belay_cost_controller::project::set(set));
             let mut view = handovers.then(|| project::replica_set(set));
 
             if let Some(view) = &mut view {
@@ -236,7 +231,7 @@ impl SharedWatches<'_> {
 
         let project = move |deployment: &DeploymentSubset| {
             let view = handovers.then(|| project::deployment(deployment));
-            let cost = costs.then(|| project::cost::deployment(deployment));
+            let cost = costs.then(|| belay_cost_controller::project::deployment(deployment));
             Some((view, cost))
         };
         watch_all(self.watches, "Deployments", project, self.both_caches())
@@ -423,7 +418,7 @@ pub fn watch_cost_inputs(
     costs: &DeletionCostCache,
 ) -> Vec<Health> {
     let sink = || CostSink(Some(costs.clone()));
-    let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
+    let budget = |budget: &PodDisruptionBudget| Some(belay_cost_controller::project::budget(budget, Clock::wall()));
     let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
 
     vec![
@@ -432,14 +427,14 @@ pub fn watch_cost_inputs(
             watches,
             resources.clone(),
             kind("NodeClaim"),
-            project::cost::claim,
+            belay_cost_controller::project::claim,
             sink(),
         ),
         discovery::follow(
             watches,
             resources.clone(),
             kind("NodePool"),
-            project::cost::pool,
+            belay_cost_controller::project::pool,
             sink(),
         ),
     ]
@@ -454,7 +449,7 @@ pub fn watch_consolidation_plan(
     config: Consolidation,
 ) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
-    let planned_nodes = move |plan: &DynamicObject| project::cost::plan(plan, &config);
+    let planned_nodes = move |plan: &DynamicObject| belay_cost_controller::project::plan(plan, &config);
     discovery::follow(
         watches,
         resources.clone(),

@@ -5,7 +5,6 @@
 
 pub mod autoscaler;
 pub mod busy;
-pub mod cost;
 pub mod intern;
 pub mod lifecycle;
 pub mod member;
@@ -49,11 +48,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
-use super::clock::Clock;
-use super::watch::subset::{
-    ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
-    selector,
-};
+use belay_client::clock::Clock;
+use crate::subset::{ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset, selector};
 use crate::{held_pod, hold_conditions};
 
 /// A PersistentVolumeClaim.

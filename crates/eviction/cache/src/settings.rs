@@ -13,7 +13,7 @@ use belay_plan::NamespaceExclusions;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
-use belay_resources::config::{Config, DefaultPolicy};
+use belay_config::{Config, DefaultPolicy};
 
 /// How often the file is read. The kubelet can take a minute or more to update a mounted ConfigMap, so polling faster
 /// gains little. Comparing contents also detects changes that file notifications miss.

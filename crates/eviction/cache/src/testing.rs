@@ -7,7 +7,6 @@
     reason = "only tests call this code"
 )]
 
-mod api_server;
 
 use std::sync::Arc;
 
@@ -15,15 +14,15 @@ use belay_holds::view::surge::SurgeRecord;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-pub use api_server::{ApiServer, Kind, RecordedRequest, Reply};
-pub use belay_resources::testing::{REQUIRED_KEYS, config, config_with_rules, rules};
+pub use belay_client::testing::{ApiServer, Kind, RecordedRequest, Reply};
+pub use belay_config::testing::{REQUIRED_KEYS, config, config_with_rules, rules};
 
-use crate::apply::Applier;
-use crate::lease::Leadership;
-use crate::metrics::Metrics;
-use crate::rate::TokenBucket;
-use crate::tasks::Tasks;
-use crate::watch::discovery::Resources;
+use belay_writes::Applier;
+use belay_client::lease::Leadership;
+use belay_metrics::Metrics;
+use belay_client::rate::TokenBucket;
+use belay_client::tasks::Tasks;
+use belay_client::watch::discovery::Resources;
 
 /// Returns a surge from three replicas to four for the Deployment with UID `d`. `original` is the value to restore.
 pub fn surge(original: Option<i32>) -> SurgeRecord {

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{OwnPod, Shared};
 use belay_cache::live::schemas;
-use belay_resources::config::Config;
+use belay_config::Config;
 
 /// Runs until `stop` is cancelled.
 pub fn run(

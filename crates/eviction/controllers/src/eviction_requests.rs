@@ -25,13 +25,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
-use belay_cache::apply::ApplyError;
-use belay_cache::cache::index::{PodEvictions, PodKey};
-use belay_cache::clock::Clock;
+use belay_client::call::ApplyError;
+use belay_cache::index::{PodEvictions, PodKey};
+use belay_client::clock::Clock;
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;
-use belay_cache::watch::{Health, RuleHealth, settled};
+use belay_client::watch::{Health, settled};
+use belay_cache::rule_health::RuleHealth;
 
 /// When to check again whether the cache shows a node's removal signal.
 const CACHE_RETRY: Duration = Duration::from_secs(1);

@@ -41,11 +41,12 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
-use belay_cache::apply::{ApplyError, Superseded, with_timeout};
-use belay_cache::cache::index::WorkloadKey;
-use belay_cache::clock::Clock;
-use belay_cache::project::cost::CostExclusions;
-use belay_cache::watch::subset::PodSubset;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_writes::Superseded;
+use belay_cache::index::WorkloadKey;
+use belay_client::clock::Clock;
+use belay_cache::project::scale_down::CostExclusions;
+use belay_cache::subset::PodSubset;
 use belay_cache::{live, project};
 
 /// The controller for handovers.
@@ -240,7 +241,7 @@ impl Controller {
             return Some(decision);
         }
 
-        let is_outdated = live::karpenter_version::is_outdated(&self.shared.client).await;
+        let is_outdated = belay_scheduler_input::karpenter_version::is_outdated(&self.shared.client).await;
         reads.is_karpenter_outdated = Some(is_outdated);
         self.decide(key, reads, now)
     }
@@ -384,7 +385,7 @@ impl Controller {
         let pods = list
             .items
             .iter()
-            .map(|pod| project::cost::live_pod(pod, &self.cost_exclusions, now))
+            .map(|pod| belay_cache::project::scale_down::live_pod(pod, &self.cost_exclusions, now))
             .filter(is_of_workload)
             .collect();
         Ok(pods)

@@ -1,16 +1,11 @@
 //! Belay's control loops. A typical one watches for changes, decides with `belay-holds` and writes through the
 //! applier.
 
-pub mod busy;
-pub mod busy_pods;
 pub mod certificates;
 pub mod config_check;
-pub mod costs;
 pub mod eviction_requests;
-pub mod execute;
 pub mod handover;
 pub mod history;
-pub mod plan;
 pub mod policies;
 pub mod probe;
 pub mod queue;
@@ -25,12 +20,12 @@ use arc_swap::ArcSwap;
 use belay_holds::action::{Event, Reference};
 use kube::Client;
 
-use belay_cache::apply::Applier;
-use belay_cache::cache::index::{Dirty, Index};
-use belay_cache::lease::Leadership;
-use belay_cache::metrics::Metrics;
+use belay_writes::Applier;
+use belay_cache::index::{Dirty, Index};
+use belay_client::lease::Leadership;
+use belay_metrics::Metrics;
 use belay_cache::settings::Settings;
-use belay_cache::watch::Health;
+use belay_client::watch::Health;
 
 /// A control loop, which runs when it is polled. An `async fn` would be compiled in the crate that polls it, without
 /// this crate's optimization for size.

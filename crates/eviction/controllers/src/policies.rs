@@ -41,10 +41,10 @@ use tokio_util::sync::CancellationToken;
 use self::dry_runs::DryRuns;
 use self::quotas::Quotas;
 use super::{Shared, probe};
-use belay_cache::apply::{ApplyError, belay_patch_params, with_custom_timeout};
-use belay_cache::cache::index::{PolicyState, PolicyTarget, WorkloadKey};
-use belay_cache::clock::Clock;
-use belay_cache::watch::synced;
+use belay_client::call::{ApplyError, belay_patch_params, with_custom_timeout};
+use belay_cache::index::{PolicyState, PolicyTarget, WorkloadKey};
+use belay_client::clock::Clock;
+use belay_client::watch::synced;
 use belay_resources as api;
 
 /// Delay that batches changes, because a Deployment changes many times during a rollout.

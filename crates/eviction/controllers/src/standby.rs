@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use belay_cache::project;
 use belay_cache::project::object_ref;
-use belay_cache::watch::subset::PodSubset;
-use belay_cache::watch::{Sink, Watches};
+use belay_cache::subset::PodSubset;
+use belay_client::watch::{Sink, Watches};
 
 /// Retry delay after a failed write. A missing permission takes time to fix, and a pod change wakes the loop anyway.
 const RETRY: Duration = Duration::from_secs(15);

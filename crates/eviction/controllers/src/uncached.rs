@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
 
-use belay_cache::apply::with_timeout;
+use belay_client::call::with_timeout;
 
 /// A held pod that is not in the cache.
 pub(crate) struct UncachedPod {

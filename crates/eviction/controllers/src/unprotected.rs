@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use belay_holds::hold::unprotected::{PodRemoval, Verdict};
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;

@@ -6,12 +6,11 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_cache::apply::{
-    belay_patch_params, describe_pod, request_eviction, with_custom_timeout, with_timeout,
-};
-use belay_cache::client::nodes;
-use belay_cache::live::commands::read;
-use belay_cache::paging::read_pages;
+use belay_client::call::{belay_patch_params, with_custom_timeout, with_timeout};
+use belay_writes::{describe_pod, request_eviction};
+use belay_client::connection::nodes;
+use belay_client::call::read;
+use belay_client::paging::read_pages;
 use belay_forecast::WorkloadId;
 use belay_holds::view::ObjectRef;
 use belay_objects::PersistentVolumeClaim;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_cache::apply::FIELD_MANAGER;
-use belay_forecast_input::node_fit::NodeProfile;
+use belay_client::call::FIELD_MANAGER;
+use belay_scheduler_input::node_fit::NodeProfile;
 pub(crate) use belay_kube_rules::labels::EXCLUDED_BY_DRAIN;
 use belay_kube_rules::labels::{
     ARCHITECTURE, EXCLUDE_FROM_LOAD_BALANCERS, OS, control_plane_members,

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use belay_cache::live::snapshot::add_karpenter_metrics;
-use belay_cache::watch::discovery::Documents;
+use belay_scheduler_input::live::add_karpenter_metrics;
+use belay_client::watch::discovery::Documents;
 use belay_forecast_input::drain_plan::{self, DrainPlan, DrainQuery};
 use belay_forecast_input::forecast::busy;
 use belay_forecast_input::forecast::installation::Installation;
-use belay_forecast_input::input::{Kinds, Progress, read_with_progress};
+use belay_scheduler_input::{Kinds, Progress, read_with_progress};
 use belay_input::Cluster;
 use belay_objects::{Kind, RelatedKind};
 use kube::Client;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use belay_cache::held_pod::is_held_by_drain;
 use belay_cache::project;
-use belay_cache::watch::subset::PodSubset;
+use belay_cache::subset::PodSubset;
 use belay_forecast::WorkloadId;
 use belay_forecast_input::pre_pull_pod::is_pre_pull;
 use belay_holds::view::{ObjectRef, PodView, STALL_WAIT};

@@ -9,7 +9,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::{NodeSelection, WorkloadId};
-use belay_forecast_input::node_fit::NodeProfile;
+use belay_scheduler_input::node_fit::NodeProfile;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};

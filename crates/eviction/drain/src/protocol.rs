@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use belay_cache::apply::ApplyError;
+use belay_client::call::ApplyError;
 use belay_forecast::{PlannedPrePull, WorkloadId};
 use belay_forecast_input::drain_plan::{DrainPlan, DrainQuery};
-use belay_forecast_input::node_fit::{MisfitQuery, TargetQuery};
+use belay_scheduler_input::node_fit::{MisfitQuery, TargetQuery};
 use belay_holds::action::Detachment;
 use belay_holds::view::{DeploymentView, ObjectRef, ReplicaSetView};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};

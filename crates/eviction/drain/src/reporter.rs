@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use belay_forecast::duration;
 use belay_terminal::page::{HumanReadable, Page, escape_invisible};
 use jiff::Timestamp;

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::WorkloadId;
-use belay_forecast_input::node_fit::NodeProfile;
+use belay_scheduler_input::node_fit::NodeProfile;
 use belay_kube_rules::eviction::Controller;
 use belay_kube_rules::taints::tolerates;
 use belay_objects::{LabelSelector, NodeTerm, PodSpec, Taint};

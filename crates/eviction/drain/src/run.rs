@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use belay_cache::clock::Clock;
+use belay_client::clock::Clock;
 use futures::future::{AbortHandle, Abortable, LocalBoxFuture, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};

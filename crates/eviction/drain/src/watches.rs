@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_cache::live::commands::read;
+use belay_client::call::read;
 use belay_cache::project;
-use belay_cache::tasks::Tasks;
-use belay_cache::watch::{self, Health, Sink};
+use belay_client::tasks::Tasks;
+use belay_client::watch;
+use belay_client::watch::{Health, Sink};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod as FullPod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use belay_busy_rules::eviction as busy_eviction;
-use belay_cache::cache::index::Index;
+use belay_cache::index::Index;
 use belay_cache::settings::Settings;
 use belay_holds::eviction::{self, BusyRuleResult, EvictionOutcome};
 use belay_holds::hold;

@@ -62,7 +62,7 @@ use self::startups::Startups;
 use self::terminations::Terminations;
 use self::webhooks::Webhooks;
 use self::workloads::{TrackedWorkload, Workloads};
-use crate::input::{Input, add_warnings};
+use belay_scheduler_input::{Input, add_warnings};
 use crate::pre_pull_pod::is_pre_pull;
 
 /// A cluster that is ready for a forecast.

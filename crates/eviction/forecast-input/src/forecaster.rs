@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use crate::forecast::installation::Installation;
 use crate::forecast::{ForecastInput, manifests};
-use crate::input::Input;
+use belay_scheduler_input::Input;
 
 /// What the forecasts with and without manifests share.
 pub struct Forecaster<'a> {

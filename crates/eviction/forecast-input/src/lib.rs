@@ -3,13 +3,9 @@
 //! [`input`] reads a live cluster, and prepares any cluster for the simulation. [`forecast`] and [`explain`] combine
 //! the objects with the decisions of `belay_holds` and with the simulation. Nothing here writes to a cluster.
 
-pub mod advice;
 pub mod drain_plan;
 mod eviction;
-pub mod explain;
 pub mod forecast;
 pub mod forecaster;
-pub mod input;
-pub mod node_fit;
 pub mod pre_pull_pod;
 mod related;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use belay_busy_rules::{BusyPod, Related, Rule};
-use belay_cache::paging::list_paged;
+use belay_client::paging::list_paged;
 use belay_cache::project;
-use belay_cache::watch::discovery::look_up;
+use belay_client::watch::discovery::look_up;
 use kube::Client;
 
 /// The related objects of a rule's pods, by the pods' namespace.

@@ -5,21 +5,16 @@
 //!
 //! The chart's CRDs are generated from these types (`belay crds`), and a test checks that they match.
 
-pub mod config;
-pub mod consolidation_plan;
 #[allow(
     clippy::duplicated_attributes,
     unreachable_pub,
     reason = "kube's derive repeats printer column keys and generates its own copy of the spec"
 )]
 pub mod eviction_hold;
-pub mod execution;
 #[allow(clippy::duplicated_attributes, unreachable_pub, reason = "as above")]
 pub mod handover_policy;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 
-pub use consolidation_plan::{ConsolidationPlan, ConsolidationPlanStatus};
+pub use belay_plan_controller::resource::{ConsolidationPlan, ConsolidationPlanStatus};
 pub use eviction_hold::{
     EvictionHold, EvictionHoldSpec, EvictionHoldStatus, HoldOutcome, HoldPhase, HoldReason,
     HoldTrigger, Victim, Workload,
@@ -46,5 +41,3 @@ pub fn crd_yaml(crd: &CustomResourceDefinition) -> Result<String, serde_saphyr::
     serde_saphyr::to_string(crd)
 }
 
-#[cfg(test)]
-mod tests;

@@ -25,7 +25,7 @@ use super::{Handlers, pinned, stale_cache, unseen_policy};
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cache::settings::Settings;
-use belay_cache::watch;
+use belay_client::watch;
 
 /// The entry of the webhook configuration through which a review arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

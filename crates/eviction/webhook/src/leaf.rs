@@ -13,11 +13,11 @@ use webhook_certs::cert::Validity;
 use webhook_certs::replica::{NotReady, Tick};
 use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, MountedReplica, Replica, external};
 
-use belay_cache::cache::trust::Trust;
-use belay_cache::clock::Clock;
-use belay_cache::metrics::{Metrics, Role};
-use belay_cache::tasks::Tasks;
-use belay_cache::watch::mounted;
+use belay_cache::trust::Trust;
+use belay_client::clock::Clock;
+use belay_metrics::{Metrics, Role};
+use belay_client::tasks::Tasks;
+use belay_client::watch::mounted;
 
 /// How often to check the wall clock. Timers stop while a machine is suspended, but certificates still expire.
 const TICK: Duration = Duration::from_secs(30);

@@ -4,8 +4,6 @@
 //! Every review that can be parsed gets HTTP 200 with a valid response, even after an internal failure. On any other
 //! response the API server applies `failurePolicy`, and many eviction clients give up on the resulting error.
 
-pub mod bindings;
-pub mod busy;
 pub mod canary;
 pub mod eviction;
 pub mod leaf;
@@ -15,7 +13,6 @@ pub mod pods;
 pub mod recorder;
 pub mod review;
 mod stale_cache;
-pub mod steering;
 #[cfg(test)]
 mod tests;
 mod unseen_policy;
@@ -41,20 +38,21 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
-use belay_cache::cache::index::Index;
-use belay_cache::clock::Clock;
+use belay_cache::index::Index;
+use belay_client::clock::Clock;
 use belay_cache::live::pods::LiveReader;
-use belay_cache::metrics::Metrics;
+use belay_metrics::Metrics;
 use belay_cache::settings::Settings;
-use belay_cache::tasks::without_blocking;
-use belay_cache::watch::discovery::Resources;
-use belay_cache::watch::{Health, RuleHealth};
-use belay_resources::config::RuleSelector;
-use bindings::BindingState;
+use belay_client::tasks::without_blocking;
+use belay_client::watch::discovery::Resources;
+use belay_client::watch::Health;
+use belay_cache::rule_health::RuleHealth;
+use belay_config::RuleSelector;
+use belay_cost_controller::bindings::BindingState;
 use memory::PodMemory;
 use recorder::Recorder;
 use review::{AdmissionResponse, Request, Review};
-use steering::SteeringState;
+use belay_execute_controller::steering::SteeringState;
 use strum::IntoEnumIterator as _;
 
 /// The path for creations of pods that busy rules select.
@@ -202,9 +200,9 @@ impl Endpoint {
             Self::Canary => canary::answer(handlers, request),
             // `respond` handles every pod that it can parse with the review. Any other object is allowed unchanged.
             Self::Pods => AdmissionResponse::default(),
-            Self::Busy => busy::answer(handlers, request),
-            Self::Bindings => bindings::answer(handlers, request).await,
-            Self::Steering => steering::answer(handlers, request).await,
+            Self::Busy => belay_busy_hints::handler::answer(handlers, request),
+            Self::Bindings => belay_cost_controller::bindings::answer(handlers, request).await,
+            Self::Steering => belay_execute_controller::steering::answer(handlers, request).await,
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use belay_busy_rules::eviction as busy_eviction;
 use belay_busy_rules::eviction::ReadSource;
-use belay_cache::cache::index::{LeavingPod, PodKey};
+use belay_cache::index::{LeavingPod, PodKey};
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pinned::{Placement, ReadError};
 use belay_cache::live::pods::LiveReader;

@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 
 use super::Handlers;
 use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
-use belay_cache::cache::index::derive_workload_name;
+use belay_cache::index::derive_workload_name;
 use belay_cache::populate::REPLICA_SETS_WATCH;
 use belay_cache::project::busy::MIRROR_ANNOTATION;
 use belay_cache::settings::Settings;

@@ -18,7 +18,7 @@ use belay_holds::hold::Facts;
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, hold_name};
 use belay_kube_rules::Moment;
-use belay_resources::config::DefaultPolicy;
+use belay_config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use parking_lot::Mutex;
@@ -26,12 +26,13 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::memory::{Aged, PodMemory};
-use belay_cache::apply::{ApplyError, holds, with_custom_timeout};
-use belay_cache::cache::index::{Index, PodKey};
-use belay_cache::clock::Clock;
-use belay_cache::metrics::Metrics;
-use belay_cache::rate::TokenBucket;
-use belay_cache::tasks::Tasks;
+use belay_client::call::{ApplyError, with_custom_timeout};
+use belay_writes::holds;
+use belay_cache::index::{Index, PodKey};
+use belay_client::clock::Clock;
+use belay_metrics::Metrics;
+use belay_client::rate::TokenBucket;
+use belay_client::tasks::Tasks;
 
 /// Maximum number of queued writes. At 100 writes per second this is 10 s of work, which is longer than an eviction
 /// client's retry interval. Further entries would be stale.

@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::Handlers;
-use super::busy::matching_rule;
+use belay_busy_hints::handler::matching_rule;
 use super::memory::StaleSince;
-use belay_cache::cache::index::{WorkloadKey, derive_workload_name};
+use belay_cache::index::{WorkloadKey, derive_workload_name};
 use belay_cache::held_pod;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;

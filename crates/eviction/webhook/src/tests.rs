@@ -1,14 +1,10 @@
 //! Tests that call the endpoints with reviews recorded from an API server.
 
-mod bindings;
 mod busy_evictions;
 mod canary;
 mod handovers;
-mod hints;
 mod pinned;
-mod responders;
 mod server;
-mod steering;
 
 use std::sync::Arc;
 
@@ -23,12 +19,12 @@ use tower::ServiceExt as _;
 
 use super::recorder::{Entry, Operation};
 use super::*;
-use belay_cache::cache::index::{IndexSink, ObservedNode, Policy, PolicyTarget};
+use belay_cache::index::{IndexSink, ObservedNode, Policy, PolicyTarget};
 use belay_cache::project;
 use belay_cache::testing;
-use belay_cache::watch::Sink as _;
-use belay_cache::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_resources::config::Config;
+use belay_client::watch::Sink as _;
+use belay_cache::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_config::Config;
 
 pub(super) const EVICTION: &str =
     include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");

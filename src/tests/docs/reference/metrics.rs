@@ -1,6 +1,6 @@
 //! Generates `docs/reference/metrics.md` from the output of the metrics registry.
 
-use belay_cache::metrics::Metrics;
+use belay_metrics::Metrics;
 use webhook_server::Telemetry;
 
 use super::{assert_page, code_list, list_item};

@@ -1,6 +1,6 @@
 //! Generates the JSON Schemas in `docs/reference/schemas/` from the types that `-o json` prints.
 
-use belay_forecast_input::explain;
+
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 
@@ -27,10 +27,10 @@ fn assert_schema<T: JsonSchema>(command: &str) {
 #[test]
 fn schemas_are_up_to_date() {
     assert_schema::<belay_forecast::Forecast>("forecast");
-    assert_schema::<explain::pod::Report>("explain pod");
-    assert_schema::<explain::node::Report>("explain node");
-    assert_schema::<explain::workload::Report>("explain workload");
-    assert_schema::<explain::workloads::Report>("explain workloads");
+    assert_schema::<belay_explain::pod::Report>("explain pod");
+    assert_schema::<belay_explain::node::Report>("explain node");
+    assert_schema::<belay_explain::workload::Report>("explain workload");
+    assert_schema::<belay_explain::workloads::Report>("explain workloads");
     assert_schema::<reports::Plan>("plan");
     assert_schema::<belay_scheduler::fit::FitReport>("fit");
     assert_schema::<belay_scheduler::template::TemplateReport>("template");

@@ -10,8 +10,8 @@ use belay_holds::view::hold::{HoldReason, HoldView};
 use jiff::Timestamp;
 
 use super::pods::{LiveFacts, LiveReader};
-use crate::cache::index::{BusyFacts, Index, PodKey, find_hold};
-use crate::watch::RuleHealth;
+use crate::index::{BusyFacts, Index, PodKey, find_hold};
+use crate::rule_health::RuleHealth;
 
 /// The context for evaluating a pod's busy rule.
 pub struct BusyRuleCheck<'a> {

@@ -13,11 +13,11 @@ use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
-use super::commands::{get_as, read};
+use belay_client::call::{get_as, read};
 use super::permissions::unless_forbidden;
 use super::placement::PodPlacement;
-use crate::apply::{ApplyError, with_timeout};
-use crate::client::{node_claims, nodes};
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::connection::{node_claims, nodes};
 use crate::project::node_claim::{Launch, node_claim};
 
 /// The most nodes that one check considers. If there are more, the pod is assumed to be able to use one of them.

@@ -16,7 +16,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::capacity::{Exclusion, UpcomingNodes, capacity};
 use super::permissions::unless_forbidden;
-use crate::apply::{ApplyError, with_timeout};
+use belay_client::call::{ApplyError, with_timeout};
 use crate::project::removers::{budget_selector, budget_status};
 
 /// The Events with which Karpenter (`pkg/controllers/provisioning/scheduling/events.go`) and Cluster Autoscaler

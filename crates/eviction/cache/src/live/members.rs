@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::placement::member_needs_node;
 use crate::project::member::member;
-use crate::watch::subset::PodSubset;
+use crate::subset::PodSubset;
 
 /// Maximum number of pods to list for one eviction request.
 const MAX_MEMBERS: u32 = 200;

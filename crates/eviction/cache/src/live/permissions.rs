@@ -1,6 +1,6 @@
 //! Handles a missing permission in the live reads that decide whether a handover's hold continues.
 
-use crate::apply::ApplyError;
+use belay_client::call::ApplyError;
 
 /// Treats a missing permission as no evidence. A retry would not help, and would keep the hold until its timeout.
 pub(super) fn unless_forbidden<T: Default>(result: Result<T, ApplyError>) -> Result<T, ApplyError> {

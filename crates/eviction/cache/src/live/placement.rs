@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
 
-use crate::watch::subset::NodeSubset;
+use crate::subset::NodeSubset;
 
 /// A Pod, with the fields that constrain its node.
 #[derive(Resource, Deserialize, Clone, Debug)]

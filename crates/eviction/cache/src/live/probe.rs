@@ -30,8 +30,8 @@ use kube::client::Body;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use crate::apply::{ApplyError, with_timeout};
-use crate::client;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::connection;
 
 /// The timeout for the probe request. The API server responds after at most 30s of admission, which is also the
 /// maximum `timeoutSeconds` of a webhook.
@@ -160,7 +160,7 @@ impl Prober {
         match tokio::time::timeout(PROBE_TIMEOUT, self.evict(&nonce)).await {
             Ok(Ok(reply)) => Verdict::from_reply(&reply, &nonce),
             Ok(Err(error)) => Verdict::Unreachable {
-                message: client::describe(&error),
+                message: connection::describe(&error),
             },
             Err(_) => Verdict::Unreachable {
                 message: format!("timed out after {}s", PROBE_TIMEOUT.as_secs()),

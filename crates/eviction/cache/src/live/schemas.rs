@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use belay_holds::view::GroupKind;
-use belay_resources::config::Schemas;
+use belay_config::Schemas;
 use kube::Client;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::client::describe;
-use crate::watch::discovery::look_up;
+use belay_client::connection::describe;
+use belay_client::watch::discovery::look_up;
 
 /// The time limit for reading all schemas. An installation waits this long, then continues without them.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -6,15 +6,16 @@ use belay_busy_rules::OwnerLookup;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::GroupKind;
 use belay_holds::view::surge::SURGE_ANNOTATION;
-use belay_resources::config::DefaultPolicy;
+use belay_config::DefaultPolicy;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::cache::index::{BusyFacts, PodKey, WorkloadKey};
-use crate::metrics::Metrics;
-use crate::tasks::Tasks;
-use crate::testing::{self, ApiServer, Kind, RecordedRequest, Reply};
+use crate::index::{BusyFacts, PodKey, WorkloadKey};
+use belay_metrics::Metrics;
+use belay_client::tasks::Tasks;
+use crate::testing;
+use belay_client::testing::{ApiServer, Kind, RecordedRequest, Reply};
 
 const RULES: &str = "
 - name: runner
@@ -401,7 +402,7 @@ async fn each_needed_kind_is_listed_exactly_once() {
             if let Some(costs) = &costs {
                 health.extend(watch_cost_inputs(&watches, &resources, costs));
             }
-            let wait_for_sync = crate::watch::synced(&health, &stop);
+            let wait_for_sync = belay_client::watch::synced(&health, &stop);
             assert!(
                 tokio::time::timeout(Duration::from_secs(20), wait_for_sync)
                     .await

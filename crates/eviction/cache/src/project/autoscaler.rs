@@ -12,7 +12,7 @@ use kube::api::DynamicObject;
 use serde::Deserialize as _;
 
 use super::{annotation, controlling_owner, object_ref, text};
-use crate::watch::subset::{AutoscalerSubset, object_meta};
+use crate::subset::{AutoscalerSubset, object_meta};
 
 /// What Go's `strconv.ParseBool` reads as false.
 const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];

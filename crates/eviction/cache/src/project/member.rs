@@ -3,7 +3,7 @@
 use belay_busy_rules::members::{Condition, Member, ordinal};
 
 use super::{busy, condition, creation_time, deletion_start, node_name, text};
-use crate::watch::subset::PodSubset;
+use crate::subset::PodSubset;
 
 /// A pod of a StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]

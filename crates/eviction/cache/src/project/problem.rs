@@ -5,7 +5,7 @@ mod tests;
 
 use super::startup::NORMAL_REASONS;
 use super::{condition, truncate_message};
-use crate::watch::subset::{ContainerStatus, PodStatus};
+use crate::subset::{ContainerStatus, PodStatus};
 
 /// Returns the scheduler's message for an unscheduled pod, or the state of the first failing container.
 pub(super) fn describe(status: &PodStatus) -> Option<String> {

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{Selector, SelectorExt as _};
 
 use super::{condition, controlling_owner};
-use crate::watch::subset::PodSubset;
+use crate::subset::PodSubset;
 
 static EMPTY_MAP: BTreeMap<String, String> = BTreeMap::new();
 

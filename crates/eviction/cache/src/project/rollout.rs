@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::project;
-use crate::watch::subset::DeploymentSubset;
+use crate::subset::DeploymentSubset;
 
 /// Returns the group and kind of an Argo Rollout.
 pub fn kind() -> GroupKind {

@@ -7,7 +7,7 @@ use kube::core::Selector;
 
 use super::removers::budget_selector;
 use super::{int_or_percent, text};
-use crate::watch::subset::ServiceSubset;
+use crate::subset::ServiceSubset;
 
 /// A PodDisruptionBudget.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use belay_objects::Toleration;
 
 use super::removers::pod_controller;
 use super::{annotation, condition};
-use crate::watch::subset::PodSubset;
+use crate::subset::PodSubset;
 
 pub(super) fn view(pod: &PodSubset) -> Shutdown {
     let controller = pod_controller(&pod.metadata);

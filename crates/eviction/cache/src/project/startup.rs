@@ -7,7 +7,7 @@ use belay_holds::view::{Gate, Starting, Startup};
 use belay_objects::PodCondition;
 use jiff::Timestamp;
 
-use crate::watch::subset::{ContainerStatus, PodSubset};
+use crate::subset::{ContainerStatus, PodSubset};
 
 /// Container state reasons of a pod that starts normally (`pkg/kubelet/kubelet_pods.go`).
 pub(super) const NORMAL_REASONS: [&str; 3] = ["ContainerCreating", "PodInitializing", "Completed"];

@@ -10,7 +10,7 @@ use belay_objects::{HandoverSpec, PodTerm, Probe, SpreadConstraint, TemplateCont
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::SelectorExt as _;
 
-use crate::watch::subset::{TemplateMeta, selector};
+use crate::subset::{TemplateMeta, selector};
 
 /// Projects a pod template.
 pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView {

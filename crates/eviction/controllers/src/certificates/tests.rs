@@ -5,8 +5,9 @@ use serde_json::Value;
 use webhook_certs::Step;
 
 use super::*;
-use belay_cache::testing::{self, ApiServer, RecordedRequest, Reply};
-use belay_cache::watch::discovery::Resources;
+use belay_cache::testing;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::watch::discovery::Resources;
 use belay_testing::TempDir;
 
 const ENTRY: &str = "eviction.hold.belay.dev";
@@ -38,7 +39,7 @@ impl Fixture {
         })
         .await;
         let (applier, leadership, metrics) =
-            testing::leading_applier(&api, Resources::default(), None);
+            belay_writes::testing::leading_applier(&api, Resources::default(), None);
         let names = |name: &str| name.to_owned();
         let controller = Controller {
             client: api.client.clone(),

@@ -11,11 +11,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::cache::index::{BusyPodSink, Index, IndexSink, Policy, PolicyTarget};
+use belay_cache::index::{BusyPodSink, Index, IndexSink, Policy, PolicyTarget};
 use belay_cache::project;
-use belay_cache::testing::{self, ApiServer, RecordedRequest, Reply};
-use belay_cache::watch::Sink as _;
-use belay_cache::watch::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
+use belay_cache::testing;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::watch::Sink as _;
+use belay_cache::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 
 const RULES: &str = "
 - name: plain
@@ -145,7 +146,7 @@ async fn fixture(pod: Value) -> Fixture {
     let (rules, _) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
     let resources = api.resources(&[]).await;
-    let (applier, leadership, metrics) = testing::leading_applier(&api, resources.clone(), None);
+    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(&api, resources.clone(), None);
     let shared = Shared {
         client: api.client.clone(),
         index,

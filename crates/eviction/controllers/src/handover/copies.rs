@@ -10,7 +10,7 @@ use belay_holds::action::Action;
 use belay_holds::view::surge::RaisedField;
 use parking_lot::Mutex;
 
-use belay_cache::cache::index::WorkloadKey;
+use belay_cache::index::WorkloadKey;
 
 /// The first write and one retry.
 const MAX_WRITES: u8 = 2;

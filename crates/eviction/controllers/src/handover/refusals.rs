@@ -13,8 +13,9 @@ use belay_holds::view::ScalerKind;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-use belay_cache::apply::{ApplyError, describe_pod, scaler_display_name};
-use belay_cache::cache::index::WorkloadKey;
+use belay_client::call::ApplyError;
+use belay_writes::{describe_pod, scaler_display_name};
+use belay_cache::index::WorkloadKey;
 use belay_cache::project::truncate_message;
 
 /// The error for each workload whose last change was rejected.

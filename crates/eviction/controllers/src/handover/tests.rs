@@ -8,12 +8,13 @@ use belay_holds::view::{ObjectRef, ScalerKind};
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::cache::index::{AutoscalerSink, Index, IndexSink};
+use belay_cache::index::{AutoscalerSink, Index, IndexSink};
 use belay_cache::project;
 use belay_cache::settings::Settings;
-use belay_cache::testing::{self, ApiServer, RecordedRequest, Reply};
-use belay_cache::watch::Sink as _;
-use belay_cache::watch::subset::{DeploymentSubset, ReplicaSetSubset};
+use belay_cache::testing;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::watch::Sink as _;
+use belay_cache::subset::{DeploymentSubset, ReplicaSetSubset};
 
 const PODS: &str = "GET /api/v1/namespaces/shop/pods";
 const DEPLOYMENT: &str = "PATCH /apis/apps/v1/namespaces/shop/deployments/web";
@@ -44,7 +45,7 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
     let api = ApiServer::start(respond).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let (applier, leadership, metrics) =
-        testing::leading_applier(&api, api.resources(&[]).await, None);
+        belay_writes::testing::leading_applier(&api, api.resources(&[]).await, None);
     let shared = Shared {
         client: api.client.clone(),
         index: index.clone(),
@@ -81,7 +82,7 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
 
 impl Fixture {
     fn pod_query(&self) -> PodQuery {
-        let default = belay_resources::config::DefaultPolicy::default();
+        let default = belay_config::DefaultPolicy::default();
         self.controller
             .shared
             .index

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_cache::apply::ApplyError;
-use belay_cache::cache::index::WorkloadKey;
-use belay_cache::clock::Clock;
+use belay_client::call::ApplyError;
+use belay_cache::index::WorkloadKey;
+use belay_client::clock::Clock;
 use belay_holds::action::Action;
 use belay_holds::policy::Mode;
 use belay_holds::policy_status::evidence::Writes;

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use belay_cache::cache::index::WorkloadKey;
+use belay_cache::index::WorkloadKey;
 use belay_holds::policy::{Mode, Protection, Source};
 use belay_holds::policy_status::evidence::Writes;
 use tokio::time::Instant;

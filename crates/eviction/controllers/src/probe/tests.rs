@@ -5,8 +5,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::testing::{self, ApiServer, RecordedRequest, Reply};
-use belay_cache::watch::discovery::Resources;
+use belay_cache::testing;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::watch::discovery::Resources;
 
 /// Generous timeout for background work on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,7 +77,7 @@ async fn fixture() -> Fixture {
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (applier, leadership, metrics) =
-        testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
+        belay_writes::testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let own_pod = OwnPod {
         namespace: "belay-system".into(),
         name: "belay-controller-0".into(),

@@ -1,6 +1,6 @@
 //! The requests for a pre-pull pod or a test pod.
 
-use belay_cache::apply::{FIELD_MANAGER, with_timeout};
+use belay_client::call::{FIELD_MANAGER, with_timeout};
 use belay_forecast::PlannedPrePull;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, PodTemplateSpec};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use belay_cache::cache::index::{Index, IndexSink, WorkloadKey};
-use belay_cache::watch::Sink;
+use belay_cache::index::{Index, IndexSink, WorkloadKey};
+use belay_client::watch::Sink;
 use belay_forecast::WorkloadId;
 use belay_holds::handover::Workload;
 use belay_holds::order::Primary;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use belay_forecast::WorkloadId;
-use belay_forecast_input::node_fit::{MisfitQuery, NodeProfile};
+use belay_scheduler_input::node_fit::{MisfitQuery, NodeProfile};
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
-use belay_forecast_input::node_fit::NodeProfile;
+use belay_scheduler_input::node_fit::NodeProfile;
 use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 

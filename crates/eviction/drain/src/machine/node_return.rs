@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
-use belay_forecast_input::node_fit::NodeProfile;
+use belay_scheduler_input::node_fit::NodeProfile;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

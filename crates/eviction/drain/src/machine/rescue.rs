@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use belay_forecast::WorkloadId;
-use belay_forecast_input::node_fit::TargetQuery;
+use belay_scheduler_input::node_fit::TargetQuery;
 use belay_holds::view::MAX_PENDING;
 use jiff::{SignedDuration, Timestamp};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use belay_cache::clock::Clock;
-use belay_cache::watch::discovery::Documents;
+use belay_client::clock::Clock;
+use belay_client::watch::discovery::Documents;
 use belay_forecast::{WorkloadId, duration};
-use belay_forecast_input::input::progress::ProgressLine;
+use belay_scheduler_input::progress::ProgressLine;
 use belay_forecast_input::pre_pull_pod::NAME_PREFIX;
 use kube::Client;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_cache::project::{self, VolumeClaim};
-use belay_cache::watch::subset::ClaimSubset;
+use belay_cache::subset::ClaimSubset;
 use belay_forecast::{Facts, OnlyCopy, Storage, Workload};
 use belay_kube_rules::labels::{CNPG_CLUSTER, CNPG_INSTANCE_NAME};
 use belay_objects::{Meta, Object, Pod};

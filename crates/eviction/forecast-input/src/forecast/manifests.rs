@@ -8,7 +8,7 @@ use belay_messages::{ManifestAccount, Warning};
 use belay_objects::{Change, ManifestChanges, NewPod};
 use belay_scheduler::fit::{Setback, SetbackCause, roll_out};
 
-use crate::input::Input;
+use belay_scheduler_input::Input;
 
 /// What applying manifests did to a cluster.
 pub(crate) struct AppliedManifests {

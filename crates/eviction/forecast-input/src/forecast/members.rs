@@ -3,7 +3,7 @@
 use belay_forecast::{BusyHold, Facts, Workload};
 use belay_kube_rules::duration::saturating_seconds;
 use belay_objects::Pod;
-use belay_resources::config::MemberRules;
+use belay_config::MemberRules;
 use jiff::Timestamp;
 
 use super::indexes::PodIndex;

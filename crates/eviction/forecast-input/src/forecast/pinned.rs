@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use belay_cache::cache::index::{Index, IndexSink};
+use belay_cache::index::{Index, IndexSink};
 use belay_cache::project;
-use belay_cache::watch::Sink as _;
-use belay_cache::watch::subset::PodSubset;
+use belay_client::watch::Sink as _;
+use belay_cache::subset::PodSubset;
 use belay_forecast::Facts;
 use belay_holds::eviction::BusyRuleResult;
 use belay_holds::hold::Request;

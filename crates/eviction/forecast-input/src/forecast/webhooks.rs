@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use belay_cache::watch::subset::selector;
+use belay_cache::subset::selector;
 use belay_forecast::{Facts, Webhook};
 use belay_input::{Related, RelatedKind};
 use belay_kube_rules::labels::NAMESPACE_NAME;

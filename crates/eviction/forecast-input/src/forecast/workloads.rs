@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_cache::watch::subset::selector;
+use belay_cache::subset::selector;
 use belay_forecast::{FindingReason, MissingPods, Workload, WorkloadKind};
 use belay_kube_rules::annotations::{ACCEPT_FINDINGS, MIRROR};
 use belay_kube_rules::eviction::Controller;

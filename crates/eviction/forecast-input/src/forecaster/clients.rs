@@ -11,7 +11,7 @@ use belay_scheduler::Builder;
 use jiff::Timestamp;
 
 use super::Forecaster;
-use crate::input::Input;
+use belay_scheduler_input::Input;
 
 impl Forecaster<'_> {
     /// Returns one query for each eviction client with `--evictor auto`, and otherwise the user's query. kubectl drains

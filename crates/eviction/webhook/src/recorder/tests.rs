@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_resources as api;
 
 const STATUS: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-1-u/status";

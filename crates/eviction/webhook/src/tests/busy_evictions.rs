@@ -12,10 +12,10 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::*;
-use belay_cache::cache::index::{BusyPodSink, LinkedSink, OwnerSink};
+use belay_cache::index::{BusyPodSink, LinkedSink, OwnerSink};
 use belay_cache::project;
-use belay_cache::testing::{ApiServer, RecordedRequest, Reply};
-use belay_cache::watch::Health;
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::watch::Health;
 
 /// One busy rule for each source of pod state.
 const RULES: &str = "

@@ -121,7 +121,7 @@ async fn only_probe_responses_close_the_connection() {
 
 #[tokio::test]
 async fn replica_with_a_failing_watch_fails_the_probe() {
-    let health = belay_cache::watch::Health::new(
+    let health = belay_client::watch::Health::new(
         "Pods",
         prometheus_client::metrics::gauge::Gauge::default(),
     );

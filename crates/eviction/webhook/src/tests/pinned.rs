@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use belay_cache::cache::index::IgnoredNamespace;
-use belay_cache::testing::{ApiServer, Reply};
-use belay_cache::watch::subset::StatefulSetSubset;
+use belay_cache::index::IgnoredNamespace;
+use belay_client::testing::{ApiServer, Reply};
+use belay_cache::subset::StatefulSetSubset;
 
 use super::busy_evictions::{NAME, PLAIN, ago, controller, message, webhook_with_rules_and};
 use super::*;

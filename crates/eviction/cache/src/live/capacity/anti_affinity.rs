@@ -7,7 +7,7 @@ use belay_objects::{Expression, LabelSelector, PodTerm};
 use kube::{Client, ResourceExt as _};
 
 use super::{Exclusion, MAX_NODES, get_node};
-use crate::apply::ApplyError;
+use belay_client::call::ApplyError;
 use crate::live::placement::PodPlacement;
 
 /// For the topology key of each required anti-affinity term that [`selects_own_pods`] accepts, returns a `NotIn`

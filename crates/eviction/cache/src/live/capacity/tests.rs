@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::live::handover::outlook;
-use crate::testing::{ApiServer, Reply};
+use belay_client::testing::{ApiServer, Reply};
 
 const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
 

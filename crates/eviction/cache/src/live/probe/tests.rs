@@ -5,7 +5,7 @@ use k8s_openapi::ByteString;
 use serde_json::Value;
 
 use super::*;
-use crate::testing::{ApiServer, RecordedRequest, Reply};
+use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 
 const CONFIGURATION: &str =
     "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";

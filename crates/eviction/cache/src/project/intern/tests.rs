@@ -1,10 +1,10 @@
 use serde_json::json;
 
 use super::*;
-use crate::clock::Clock;
+use belay_client::clock::Clock;
 use crate::project;
-use crate::project::cost::CostExclusions;
-use crate::watch::subset::PodSubset;
+use crate::project::scale_down::CostExclusions;
+use crate::subset::PodSubset;
 
 #[test]
 fn equal_values_are_shared_and_unused_values_are_purged() {
@@ -30,7 +30,7 @@ fn strings_are_shared_across_pods_and_caches() {
         }))
         .unwrap();
         let mut view = project::pod(&pod, true);
-        let mut known = project::cost::pod(&pod, &CostExclusions::default(), Clock::wall());
+        let mut known = belay_cost_controller::project::pod(&pod, &CostExclusions::default(), Clock::wall());
         let before = (view.clone(), known.clone());
         interner.pod(Some(&mut view), Some(&mut known));
         assert_eq!(
@@ -97,7 +97,7 @@ fn node_labels_are_unchanged_and_shared() {
         let node =
             serde_json::from_value(json!({"metadata": {"name": name, "labels": {"zone": "a"}}}))
                 .unwrap();
-        let projected = project::cost::node(&node, Clock::wall());
+        let projected = belay_cost_controller::project::node(&node, Clock::wall());
         let mut facts = projected.clone();
         interner.node_facts(&mut facts);
         assert_eq!(facts, projected);

@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use parking_lot::Mutex;
 
 use super::*;
-use belay_cache::watch::subset::PodSubset;
+use belay_cache::subset::PodSubset;
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const HOLD: &str = "/apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-a-uidofweb";
@@ -461,7 +461,7 @@ async fn hold_stays_open_while_a_failing_watch_could_hide_its_policy() {
         &json!({"metadata": {"annotations": {"belay.dev/handover": null}}}),
     );
     stored.sync_cache(&stage.controller.shared.index);
-    let policies = belay_cache::watch::Health::new(
+    let policies = belay_client::watch::Health::new(
         "policies",
         prometheus_client::metrics::gauge::Gauge::default(),
     );

@@ -1,7 +1,7 @@
 //! Tests for the live read that confirms that a pod is idle.
 
 use super::*;
-use belay_cache::watch::discovery::Resources;
+use belay_client::watch::discovery::Resources;
 
 #[tokio::test]
 #[expect(clippy::too_many_lines, reason = "one table of cases")]

@@ -1,9 +1,9 @@
 //! Tests the presets `statefulsets` and `longhorn`, and the rule in the guide for StatefulSets.
 
-use belay_cache::cache::index::{MemberSink, RelatedSink};
-use belay_cache::watch::discovery::{Resources, ServedKind};
+use belay_cache::index::{MemberSink, RelatedSink};
+use belay_client::watch::discovery::{Resources, ServedKind};
 use belay_holds::view::GroupKind;
-use belay_resources::config::Config;
+use belay_config::Config;
 
 use super::*;
 

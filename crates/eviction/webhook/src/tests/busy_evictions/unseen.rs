@@ -284,7 +284,7 @@ async fn new_pod_is_held_if_its_deployment_or_policy_may_be_uncached() {
             ));
             match policy {
                 Some(spec) => webhook.protect(spec),
-                None => belay_cache::watch::Sink::<Policy>::replace(&mut sink, Vec::new()),
+                None => belay_client::watch::Sink::<Policy>::replace(&mut sink, Vec::new()),
             }
         }
         assert_eq!(webhook.evict(EVICTION).await.0, expected, "{name}");
@@ -358,7 +358,7 @@ async fn webhook_without_policy(spec: &Value, status: &str) -> (ApiServer, Webho
     .await;
     let webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_deployment();
-    belay_cache::watch::Sink::<Policy>::replace(
+    belay_client::watch::Sink::<Policy>::replace(
         &mut IndexSink(webhook.handlers.index.clone()),
         Vec::new(),
     );

@@ -2,7 +2,10 @@
 //! then serve the next valid request.
 
 use super::*;
-use crate::{BINDINGS_PATH, BUSY_PATH, CANARY_PATH, EVICTION_PATH, PODS_PATH, STEERING_PATH};
+use belay_cost_controller::bindings::BINDINGS_PATH;
+use belay_busy_hints::handler::BUSY_PATH;
+use crate::{CANARY_PATH, EVICTION_PATH, PODS_PATH};
+use belay_execute_controller::steering::STEERING_PATH;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;

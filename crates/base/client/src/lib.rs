@@ -1,0 +1,9 @@
+pub mod watch;
+pub mod lease;
+pub mod tasks;
+pub mod rate;
+pub mod paging;
+pub mod clock;
+pub mod testing;
+pub mod call;
+pub mod connection;

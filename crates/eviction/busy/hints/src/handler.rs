@@ -1,0 +1,161 @@
+//! `POST /mutate/busy`: adds the initial hints to a new pod, and registers Belay as its eviction responder if the API
+//! server supports responders. A hint is an annotation or label, such as `safe-to-evict`, that tells other tools
+//! whether they may disrupt the pod.
+//!
+//! The handler only adds missing keys, and only to pods that a busy rule selects. A malformed request is allowed unchanged.
+
+#[cfg(test)]
+mod tests;
+use std::collections::BTreeMap;
+
+use belay_busy_rules::{StateInputs, create};
+use belay_holds::lifecycle;
+use belay_holds::ownership::Key;
+use json_patch::AddOperation;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::DynamicObject;
+use serde_json::json;
+
+use belay_webhook::Handlers;
+use belay_webhook::pods::{add_to_metadata, encode};
+use belay_webhook::review::{AdmissionResponse, Request};
+use belay_cache::project;
+use belay_cache::project::busy::MIRROR_ANNOTATION;
+
+/// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
+/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
+const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
+
+/// Handles the review of a pod creation.
+pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+    let Some(pod) = parse_pod(request) else {
+        return AdmissionResponse::default();
+    };
+    let Some(rule_index) = matching_rule(handlers, &pod.metadata) else {
+        return AdmissionResponse::default();
+    };
+
+    let mut operations = Vec::new();
+    if let Some(hints) = initial_hints(handlers, rule_index, &pod)
+        && !hints.is_empty()
+        && has_annotation_capacity(&pod.metadata)
+    {
+        operations = hints_patch(&pod.metadata, &hints);
+        if !request.is_dry_run() {
+            handlers.metrics.hints_added_on_create();
+        }
+    }
+    if let Some(operation) = responder_operation(handlers, &pod) {
+        operations.push(operation);
+        if !request.is_dry_run() {
+            handlers.metrics.responder_added();
+        }
+    }
+
+    if operations.is_empty() {
+        return AdmissionResponse::default();
+    }
+    AdmissionResponse {
+        patch: encode(operations),
+        ..AdmissionResponse::default()
+    }
+}
+
+/// Returns the index of the first busy rule that selects the pod. No rule selects a pod in an excluded namespace.
+pub(super) fn matching_rule(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> {
+    let namespace = pod.namespace.as_ref()?;
+    if handlers.settings.load().rules.excludes(namespace) {
+        return None;
+    }
+
+    let no_labels = BTreeMap::new();
+    let labels = pod.labels.as_ref().unwrap_or(&no_labels);
+    handlers
+        .rule_selectors
+        .iter()
+        .position(|selector| selector.matches(namespace, labels))
+}
+
+/// Returns the operation that adds Belay to the pod's `spec.evictionResponders`, if the API server supports responders
+/// and the pod can get the entry.
+fn responder_operation(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
+    let is_mirror = pod
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION));
+    if is_mirror || !handlers.supports_responders() {
+        return None;
+    }
+
+    // The patch would fail unless `spec` is an object.
+    let spec = pod.data.get("spec")?.as_object()?;
+    lifecycle::entry(spec.get("evictionResponders"), spec.get("schedulingGroup"))
+}
+
+/// Parses the pod and sets its namespace from the request. Returns `None` if it has neither `name` nor `generateName`.
+fn parse_pod(request: &Request<'_>) -> Option<DynamicObject> {
+    let mut pod: DynamicObject = request.parse_object()?;
+    if pod.metadata.name.is_none() && pod.metadata.generate_name.is_none() {
+        return None;
+    }
+
+    if let Some(namespace) = request.namespace.as_deref() {
+        pod.metadata.namespace = Some(namespace.to_owned());
+    }
+    Some(pod)
+}
+
+/// Returns the hints that a new pod starts with under the busy rule at `rule_index`.
+fn initial_hints(
+    handlers: &Handlers,
+    rule_index: usize,
+    pod: &DynamicObject,
+) -> Option<BTreeMap<Key, String>> {
+    let rule = handlers.index.rules().get(rule_index)?;
+    let now = handlers.clock.now().wall;
+    let pod = project::busy::pod(pod, rule, now);
+
+    // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
+    let hints = handlers.index.owner_of_new_pod(rule, &pod, |owner| {
+        create::first_hints(rule, &StateInputs::new(&pod, owner), now)
+    });
+    Some(hints)
+}
+
+/// Returns whether Belay can add its annotations without exceeding the API server's size limit.
+pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
+    let existing_bytes: usize = meta
+        .annotations
+        .iter()
+        .flatten()
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
+    existing_bytes <= MAX_EXISTING_ANNOTATION_BYTES
+}
+
+/// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.
+fn hints_patch(meta: &ObjectMeta, hints: &BTreeMap<Key, String>) -> Vec<AddOperation> {
+    let mut operations = Vec::new();
+
+    let has_hint_in = |field: &str| hints.keys().any(|key| metadata_field(key) == field);
+    if meta.labels.is_none() && has_hint_in("labels") {
+        operations.push(add_to_metadata(&["labels"], json!({})));
+    }
+    if meta.annotations.is_none() && has_hint_in("annotations") {
+        operations.push(add_to_metadata(&["annotations"], json!({})));
+    }
+
+    for (key, value) in hints {
+        let path = [metadata_field(key), key.name()];
+        operations.push(add_to_metadata(&path, json!(value)));
+    }
+    operations
+}
+
+fn metadata_field(key: &Key) -> &'static str {
+    match key {
+        Key::Label(_) => "labels",
+        Key::Annotation(_) => "annotations",
+    }
+}

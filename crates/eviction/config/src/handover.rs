@@ -1,0 +1,221 @@
+//! Handover settings: the default policy and the limits of a surge (the replicas that a Scale handover adds).
+
+use std::time::Duration;
+
+use belay_holds::handover::HandoverRules;
+use belay_holds::policy::{self, OnFailure, Settings};
+use belay_holds::view::{DeploymentView, WorkloadKind};
+use jiff::SignedDuration;
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize;
+
+use super::selector::StrictSelector;
+use super::{duration, to_signed};
+
+
+/// The minimum `abandonAfter`. A client can pause for minutes between its attempts, such as for the 3 minutes of Cluster
+/// Autoscaler's `--scale-down-delay-after-failure`. Its last request can be recorded up to 1 minute late
+/// (`belay_webhook::recorder::STATUS_UPDATE_INTERVAL`), and the write itself also takes time.
+const MIN_ABANDON_AFTER: Duration = Duration::from_secs(270);
+
+/// The longest `preStopSeconds`, as in a HandoverPolicy.
+const MAX_PRE_STOP_SECONDS: u32 = 300;
+
+/// The cluster's default policy, in the form that decisions read.
+#[derive(Clone, Debug, Default)]
+pub struct DefaultPolicy {
+    /// The namespaces that the policy applies to, in addition to those that opt in with a label. `*` matches all.
+    pub namespaces: Vec<String>,
+    /// The policy skips the Deployments that one of these selects.
+    pub exclude: Vec<Selector>,
+    /// These also apply to workloads that opt in with an annotation.
+    pub settings: Settings,
+}
+
+impl DefaultPolicy {
+    /// Returns whether the policy protects a workload that has not opted in. `has_label` is whether its namespace has.
+    pub fn covers(&self, workload: &DeploymentView, has_label: bool) -> bool {
+        let matches_namespace = |name: &String| name == "*" || *name == workload.namespace;
+        workload.kind == WorkloadKind::Deployment
+            && (has_label || self.namespaces.iter().any(matches_namespace))
+            && !self.excludes(workload)
+    }
+
+    /// Returns whether one of the `exclude` selectors matches the labels of the workload and its pod template. Many charts label only pods.
+    pub fn excludes(&self, workload: &DeploymentView) -> bool {
+        if self.exclude.is_empty() {
+            return false;
+        }
+        let mut labels = workload.pod_label_map();
+        labels.extend(workload.labels.clone());
+        self.exclude
+            .iter()
+            .any(|selector| selector.matches(&labels))
+    }
+}
+
+/// The policy for Deployments without a HandoverPolicy.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct DefaultPolicyConfig {
+    /// If false, the policy applies only to namespaces that opt in with a label.
+    pub enabled: bool,
+    /// Namespace names, or `*` for all. Empty also means all.
+    pub namespaces: Vec<String>,
+    /// Selectors of the Deployments that the policy skips.
+    pub exclude: Vec<StrictSelector>,
+    pub handover: api::HandoverMode,
+    pub trigger: api::Trigger,
+    /// Maximum number of replicas that a Scale handover adds.
+    pub surge_replicas: i32,
+    /// Maximum number of pods that a Detach handover replaces concurrently.
+    pub max_detached_pods: i32,
+    /// Maximum time that a pod is held.
+    pub readiness_deadline_seconds: u32,
+    /// What to do if no replacement pod becomes available in time.
+    pub on_failure: api::OnFailure,
+    /// What to do if waiting cannot make a replacement pod available.
+    pub on_blocked: api::OnBlocked,
+    /// The `preStop` sleep that new pods get. 0 disables it.
+    pub pre_stop_seconds: u32,
+}
+
+impl Default for DefaultPolicyConfig {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            namespaces: Vec::new(),
+            exclude: Vec::new(),
+            handover: api::HandoverMode::Auto,
+            trigger: api::Trigger::OnEviction,
+            surge_replicas: policy::DEFAULT_SURGE_REPLICAS,
+            readiness_deadline_seconds: policy::DEFAULT_READINESS_DEADLINE_SECONDS,
+            on_failure: api::OnFailure::Release,
+            max_detached_pods: policy::DEFAULT_MAX_DETACHED_PODS,
+            on_blocked: api::OnBlocked::Release,
+            pre_stop_seconds: policy::DEFAULT_PRE_STOP_SECONDS,
+        }
+    }
+}
+
+impl DefaultPolicyConfig {
+    /// Validates the section. The error is the invalid key and the problem.
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        if !(1..=86_400).contains(&self.readiness_deadline_seconds) {
+            let problem = "must be from 1 to 86400 seconds".to_owned();
+            return Err((
+                "evictionHold.defaultPolicy.readinessDeadlineSeconds",
+                problem,
+            ));
+        }
+        if !(1..=100).contains(&self.surge_replicas) {
+            let problem = "must be from 1 to 100".to_owned();
+            return Err(("evictionHold.defaultPolicy.surgeReplicas", problem));
+        }
+        if !(1..=100).contains(&self.max_detached_pods) {
+            let problem = "must be from 1 to 100".to_owned();
+            return Err(("evictionHold.defaultPolicy.maxDetachedPods", problem));
+        }
+
+        if self.pre_stop_seconds > MAX_PRE_STOP_SECONDS {
+            let problem = format!("must be from 0 to {MAX_PRE_STOP_SECONDS}");
+            return Err(("evictionHold.defaultPolicy.preStopSeconds", problem));
+        }
+
+        match self.exclusions() {
+            Ok(_) => Ok(()),
+            Err(problem) => Err(("evictionHold.defaultPolicy.exclude", problem)),
+        }
+    }
+
+    /// Compiles `exclude`. Any mistake is an error, because it would apply the policy to a workload against the user's wish.
+    fn exclusions(&self) -> Result<Vec<Selector>, String> {
+        let mut selectors = Vec::new();
+        for (index, selector) in self.exclude.iter().enumerate() {
+            let field = format!("selector {}", index + 1);
+            if let Some(mistake) = selector.mistakes(&field).into_iter().next() {
+                return Err(mistake);
+            }
+            selectors.push(selector.compile(&field, "Deployment")?);
+        }
+        Ok(selectors)
+    }
+
+    /// Converts the section, which [`Self::check`] has validated, to the policy that decisions use.
+    pub(super) fn policy(&self, disabled: Vec<policy::Mode>) -> DefaultPolicy {
+        let namespaces = match (self.enabled, self.namespaces.is_empty()) {
+            (false, _) => Vec::new(),
+            (true, true) => vec!["*".to_owned()],
+            (true, false) => self.namespaces.clone(),
+        };
+
+        DefaultPolicy {
+            namespaces,
+            exclude: self.exclusions().unwrap_or_default(),
+            settings: Settings {
+                mode: self.handover.into(),
+                is_auto: self.handover == api::HandoverMode::Auto,
+                trigger: self.trigger.into(),
+                surge_replicas: self.surge_replicas,
+                readiness_deadline_seconds: self.readiness_deadline_seconds,
+                on_failure: match self.on_failure {
+                    api::OnFailure::Release => OnFailure::Release,
+                    api::OnFailure::RollBack => OnFailure::RollBack,
+                },
+                max_detached_pods: self.max_detached_pods,
+                on_blocked: self.on_blocked.into(),
+                pre_stop_seconds: self.pre_stop_seconds,
+                disabled,
+                ..Settings::default()
+            },
+        }
+    }
+}
+
+/// Settings for Restart or Detach handovers.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct MethodConfig {
+    /// If false, the method is disabled and its RBAC permissions are not needed.
+    pub enabled: Option<bool>,
+}
+
+/// Settings for Scale handovers.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct ScaleConfig {
+    /// If false, Scale handovers are disabled and their RBAC permissions are not needed.
+    pub enabled: bool,
+    /// Time without an eviction request after which a drain is treated as abandoned and its surge is removed.
+    #[serde(deserialize_with = "duration")]
+    pub abandon_after: Duration,
+}
+
+impl Default for ScaleConfig {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            abandon_after: HandoverRules::default().abandon_after.unsigned_abs(),
+        }
+    }
+}
+
+impl ScaleConfig {
+    /// Validates the section. The error is the invalid key and the problem.
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        if self.abandon_after < MIN_ABANDON_AFTER {
+            let problem = "must be at least 4m30s, otherwise surge replicas could be removed before a client such as \
+                           Cluster Autoscaler retries the drain (it waits at least 3m, and a request can be recorded 1m late)";
+            return Err(("evictionHold.scale.abandonAfter", problem.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Returns `abandonAfter` as a signed duration.
+    pub fn abandon_after(&self) -> SignedDuration {
+        to_signed(self.abandon_after)
+    }
+}
+
+#[cfg(test)]
+mod tests;

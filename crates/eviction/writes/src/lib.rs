@@ -1,0 +1,473 @@
+//! Executes the actions that decisions return.
+//!
+//! Writes are rate limited, counted in metrics, and only made by the leader. Events have a separate queue and limit,
+//! and no leadership check. An [`Action`] on an existing object requires its UID, and usually its resourceVersion. A
+//! sequence stops at the first failed write, and the next reconcile decides again from the current state.
+//!
+//! [`Applier::perform`] is the entry point. It maps each [`Action`] to an API call, and passes that call to
+//! [`Applier::write`], which applies the limits and checks. The submodules build the patches and the calls.
+
+mod dry_run;
+mod events;
+pub mod holds;
+mod patches;
+mod pods;
+mod surges;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use belay_holds::action::{Action, Detachment, Event, ResponderUpdate};
+use belay_holds::handover::backoff;
+use belay_holds::ownership::Key;
+use belay_holds::view::hold::{HoldSpec, HoldStatus, hold_name};
+use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::Patch;
+use kube::runtime::events::Reporter;
+use kube::{Api, Client};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use belay_client::lease::Leadership;
+use belay_client::watch::discovery::{Resources, ServedKind};
+use belay_cache::held_pod;
+use belay_metrics::Metrics;
+use belay_client::rate::TokenBucket;
+use belay_client::tasks::Tasks;
+pub use belay_client::call::{FIELD_MANAGER, belay_patch_params, with_custom_timeout, with_timeout};
+use belay_client::call::{delete_params_for_uid, delete_params_if_unchanged, patch_params_for};
+pub use belay_client::call::error::ApplyError;
+use belay_client::call::error::result_label;
+use events::{EVENT_QUEUE, QueuedEvent, publish_all};
+pub use patches::min_ready_patch;
+use patches::{responder_patch, template_patch};
+use pods::EvictionResponse;
+pub use pods::{patch_held_pod, patch_pod, request_eviction, try_held_pod, update_held_pod};
+use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
+pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
+
+/// The time after startup during which Belay's admission policy can still be that of the previous revision. Helm and
+/// Argo CD apply the policy after the Deployments.
+const POLICY_UPDATE_WINDOW: Duration = Duration::from_mins(1);
+
+/// An object version that one of Belay's writes has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Superseded {
+    /// UID of the object.
+    pub uid: String,
+    /// The resourceVersion before the write.
+    pub version: String,
+}
+
+impl Superseded {
+    /// The version of a held pod before it is detached. The cache has no resourceVersion for such a pod.
+    pub const ATTACHED: &str = "attached";
+
+    /// Returns the replaced version, or `None` if the write was a no-op and did not change the resourceVersion.
+    fn from_write(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
+        let changed = after.resource_version.as_ref() != Some(&before.resource_version);
+        changed.then(|| Self {
+            uid: before.uid.clone(),
+            version: before.resource_version.clone(),
+        })
+    }
+}
+
+/// The result of one action. A deletion, a creation or a write that is not based on a cached resourceVersion has no
+/// superseded version.
+type ActionResult = Result<Option<Superseded>, ApplyError>;
+
+/// The executor of actions.
+pub struct Applier {
+    /// The start of the [`POLICY_UPDATE_WINDOW`].
+    started: Instant,
+    client: Client,
+    events: mpsc::Sender<QueuedEvent>,
+    leadership: Arc<Leadership>,
+    rate: Arc<TokenBucket>,
+    resources: Resources,
+    metrics: Arc<Metrics>,
+}
+
+impl Applier {
+    /// Creates an applier limited by `rate`, and spawns the task that writes Events.
+    pub fn start(
+        client: Client,
+        leadership: Arc<Leadership>,
+        rate: Arc<TokenBucket>,
+        resources: Resources,
+        pod_name: Option<String>,
+        metrics: Arc<Metrics>,
+        tasks: &Tasks,
+    ) -> Arc<Self> {
+        let reporter = Reporter {
+            controller: "belay".to_owned(),
+            instance: pod_name,
+        };
+        let (events, queue) = mpsc::channel(EVENT_QUEUE);
+        let publisher = publish_all(client.clone(), reporter, queue, Arc::clone(&metrics));
+        tasks.spawn("Events", publisher);
+
+        Arc::new(Self {
+            started: Instant::now(),
+            client,
+            events,
+            leadership,
+            rate,
+            resources,
+            metrics,
+        })
+    }
+
+    /// Performs actions in order and stops at the first failed write. Events are queued and never block.
+    ///
+    /// Returns the object versions that the successful writes replaced, even if a later write failed.
+    pub async fn perform(&self, sequence: &[Action]) -> (Vec<Superseded>, Result<(), ApplyError>) {
+        let mut superseded = Vec::new();
+        for action in sequence {
+            match self.perform_action(action).await {
+                Ok(replaced) => superseded.extend(replaced),
+                Err(error) => return (superseded, Err(error)),
+            }
+        }
+        (superseded, Ok(()))
+    }
+
+    /// Performs one write with the rate limit, leadership check and timeout, and counts the result.
+    ///
+    /// `kind` is the label of the metric, and `object` identifies the target in error messages.
+    pub async fn write<T>(
+        &self,
+        kind: &'static str,
+        object: String,
+        write: impl Future<Output = kube::Result<T>>,
+    ) -> Result<T, ApplyError> {
+        // The wait can be long, so leadership is checked after it.
+        self.rate.take().await;
+        let result = if self.leadership.is_leader() {
+            with_timeout(object, write).await
+        } else {
+            Err(ApplyError::NotLeading { object })
+        };
+        let result = result.map_err(|error| self.allow_for_upgrade(error));
+
+        self.metrics.count_write(kind, result_label(&result));
+        result
+    }
+
+    /// Makes a denial by Belay's admission policy transient during the [`POLICY_UPDATE_WINDOW`].
+    fn allow_for_upgrade(&self, error: ApplyError) -> ApplyError {
+        if self.started.elapsed() < POLICY_UPDATE_WINDOW {
+            error.during_upgrade()
+        } else {
+            error
+        }
+    }
+
+    /// Queues an Event. Events are informational, so if the queue is full the Event is counted and dropped.
+    ///
+    /// If an Event differs only in its note from one published in the last few minutes, it increments that Event's
+    /// count and its note is lost.
+    pub fn publish_event(&self, event: &Event) {
+        self.queue(QueuedEvent {
+            event: event.clone(),
+            is_distinct: false,
+        });
+    }
+
+    /// Queues an Event that is never merged with an earlier one, so that its note is preserved.
+    pub fn publish_distinct_event(&self, event: &Event) {
+        self.queue(QueuedEvent {
+            event: event.clone(),
+            is_distinct: true,
+        });
+    }
+
+    fn queue(&self, queued: QueuedEvent) {
+        if self.events.try_send(queued).is_err() {
+            self.metrics.count_write("Event", "QueueFull");
+        }
+    }
+
+    async fn perform_action(&self, action: &Action) -> ActionResult {
+        match action {
+            Action::CreateHold { namespace, spec } => self.create_hold(namespace, spec).await,
+            Action::UpdateHold { hold, status } => self.update_hold(hold, status).await,
+            Action::RecordRequest { hold, at } => self.record_request(hold, *at).await,
+            Action::DeleteHold { hold } => self.delete_hold(hold).await,
+            Action::ArchiveHold { hold, completed_at } => {
+                self.archive_hold(hold, *completed_at).await
+            }
+
+            Action::PatchTemplate {
+                deployment,
+                slot,
+                records,
+                raise_min_ready_from,
+                field_manager,
+            } => {
+                let patch =
+                    template_patch(deployment, slot.as_deref(), records, *raise_min_ready_from);
+                self.patch_template(deployment, patch, field_manager.as_deref())
+                    .await
+            }
+            Action::RestoreMinReady {
+                deployment,
+                seconds,
+                field_manager,
+            } => {
+                let patch = min_ready_patch(deployment, *seconds);
+                let manager = field_manager.as_deref();
+                self.patch_scaler(ScalerKind::Deployment, deployment, &patch, manager)
+                    .await
+            }
+            Action::DeleteReplicaSet { set } => self.delete_replica_set(set).await,
+
+            Action::Surge {
+                scaler_kind,
+                object,
+                number,
+                record,
+                field_manager,
+            } => {
+                let patch = surge_patch(*scaler_kind, object, *number, record.as_ref());
+                self.patch_scaler(*scaler_kind, object, &patch, field_manager.as_deref())
+                    .await
+            }
+            Action::UpdateSurgeRecord {
+                scaler_kind,
+                object,
+                record,
+            } => {
+                let patch = record_patch(*scaler_kind, object, record.as_ref());
+                self.patch_scaler(*scaler_kind, object, &patch, None).await
+            }
+            Action::Scale {
+                kind,
+                deployment,
+                replicas,
+                field_manager,
+            } => {
+                let patch = replicas_patch(deployment, *replicas);
+                let manager = field_manager.as_deref();
+                self.patch_scaler(kind.scaler_kind(), deployment, &patch, manager)
+                    .await
+            }
+            Action::CopySurge {
+                kind,
+                workload,
+                record,
+            } => {
+                let patch = copy_patch(workload, record.as_ref());
+                self.patch_scaler(kind.scaler_kind(), workload, &patch, None)
+                    .await
+            }
+
+            Action::PatchPod { pod, changes } => self.patch_pod(pod, changes).await,
+            Action::MarkPod { pod, detach } => self.mark_pod(pod, detach.as_ref()).await,
+            Action::SetDoNotDisrupt { pod, seconds } => {
+                self.update_held_pod(pod, |meta| held_pod::set_do_not_disrupt(meta, *seconds))
+                    .await
+            }
+            Action::UnmarkPod { pod } => self.update_held_pod(pod, held_pod::unmark).await,
+            Action::EvictPod {
+                pod,
+                grace_period_seconds,
+            } => self.evict_pod(pod, *grace_period_seconds).await,
+            Action::EvictReplacement { pod, event } => self.evict_replacement(pod, event).await,
+            Action::DeleteOwner { kind, owner } => self.delete_owner(kind, owner).await,
+
+            Action::Respond { eviction, report } => self.respond(eviction, report).await,
+            Action::Event(event) => {
+                self.publish_event(event);
+                Ok(None)
+            }
+        }
+    }
+
+    async fn create_hold(&self, namespace: &str, spec: &HoldSpec) -> ActionResult {
+        let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
+        let object = holds::display_name(namespace, &name);
+        let write = holds::create(&self.client, namespace, spec);
+        self.write("EvictionHold", object, write).await?;
+        Ok(None)
+    }
+
+    async fn update_hold(&self, hold: &ObjectRef, status: &HoldStatus) -> ActionResult {
+        let write = holds::update(&self.client, hold, status);
+        let written = self
+            .write("EvictionHoldStatus", describe_hold(hold), write)
+            .await?;
+        Ok(Superseded::from_write(hold, &written))
+    }
+
+    async fn record_request(&self, hold: &ObjectRef, at: Timestamp) -> ActionResult {
+        let write = holds::note_request(&self.client, &hold.namespace, &hold.name, &hold.uid, at);
+        self.write("EvictionHoldStatus", describe_hold(hold), write)
+            .await?;
+        Ok(None)
+    }
+
+    async fn delete_hold(&self, hold: &ObjectRef) -> ActionResult {
+        let write = holds::delete(&self.client, hold);
+        self.write("EvictionHold", describe_hold(hold), write)
+            .await?;
+        Ok(None)
+    }
+
+    async fn archive_hold(&self, hold: &ObjectRef, completed_at: Timestamp) -> ActionResult {
+        let write = holds::archive(&self.client, hold, completed_at);
+        self.write("EvictionHold", describe_hold(hold), write)
+            .await?;
+        Ok(None)
+    }
+
+    async fn patch_template(
+        &self,
+        deployment: &ObjectRef,
+        patch: serde_json::Value,
+        manager: Option<&str>,
+    ) -> ActionResult {
+        let api: Api<Deployment> = Api::namespaced(self.client.clone(), &deployment.namespace);
+        let params = patch_params_for(manager.unwrap_or(FIELD_MANAGER));
+        let patch = Patch::Merge(patch);
+
+        let object = format!("Deployment {}/{}", deployment.namespace, deployment.name);
+        let write = api.patch_metadata(&deployment.name, &params, &patch);
+        let written = self.write("Deployment", object, write).await?;
+        Ok(Superseded::from_write(deployment, &written.metadata))
+    }
+
+    async fn delete_replica_set(&self, set: &ObjectRef) -> ActionResult {
+        let api = ServedKind::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
+        let params = delete_params_if_unchanged(set);
+
+        let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
+        let write = api.delete(&set.name, &params);
+        self.write("ReplicaSet", object, write).await?;
+        Ok(None)
+    }
+
+    /// Applies a merge patch to a workload or an autoscaler.
+    async fn patch_scaler(
+        &self,
+        scaler_kind: ScalerKind,
+        object: &ObjectRef,
+        patch: &serde_json::Value,
+        manager: Option<&str>,
+    ) -> ActionResult {
+        let display_name = scaler_display_name(scaler_kind, object);
+        let resource = self.served_scaler(scaler_kind, &display_name)?;
+        let api = resource.api(&self.client, &object.namespace);
+
+        let write = surges::patch(&api, object, patch, manager);
+        let written = self.write(scaler_kind.kind(), display_name, write).await?;
+        Ok(Superseded::from_write(object, &written))
+    }
+
+    fn served_scaler(
+        &self,
+        scaler_kind: ScalerKind,
+        display_name: &str,
+    ) -> Result<ServedKind, ApplyError> {
+        scaler_resource(scaler_kind, &self.resources)
+            .filter(ServedKind::is_namespaced)
+            .ok_or_else(|| ApplyError::Refused {
+                object: display_name.to_owned(),
+                message: "the API server no longer serves this kind".to_owned(),
+            })
+    }
+
+    async fn patch_pod(
+        &self,
+        pod: &ObjectRef,
+        changes: &BTreeMap<Key, Option<String>>,
+    ) -> ActionResult {
+        let write = pods::patch_pod(&self.client, pod, changes);
+        let written = self.write("Pod", describe_pod(pod), write).await?;
+        Ok(Superseded::from_write(pod, &written))
+    }
+
+    async fn update_held_pod(
+        &self,
+        pod: &ObjectRef,
+        decide: impl Fn(&ObjectMeta) -> held_pod::Changes,
+    ) -> ActionResult {
+        let write = pods::update_held_pod(&self.client, pod, decide);
+        self.write("Pod", describe_pod(pod), write).await?;
+        Ok(None)
+    }
+
+    async fn mark_pod(&self, pod: &ObjectRef, detach: Option<&Detachment>) -> ActionResult {
+        let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach));
+        self.write("Pod", describe_pod(pod), write).await?;
+        Ok(detach.map(|_| Superseded {
+            uid: pod.uid.clone(),
+            version: Superseded::ATTACHED.to_owned(),
+        }))
+    }
+
+    async fn evict_pod(&self, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> ActionResult {
+        let write = pods::evict(&self.client, pod, grace_period_seconds);
+        self.write("PodEviction", describe_pod(pod), write).await?;
+        Ok(None)
+    }
+
+    async fn evict_replacement(&self, pod: &ObjectRef, evicted: &Event) -> ActionResult {
+        let write = pods::evict(&self.client, pod, None);
+        match self.write("PodEviction", describe_pod(pod), write).await? {
+            EvictionResponse::Accepted => self.publish_event(evicted),
+            EvictionResponse::Denied(explanation) => {
+                self.publish_event(&backoff::denial_event(evicted, &pod.name, &explanation));
+            }
+            EvictionResponse::Gone => {}
+        }
+        Ok(None)
+    }
+
+    /// Deletes an owner. Succeeds if the owner no longer exists or has a different UID.
+    async fn delete_owner(&self, kind: &GroupKind, owner: &ObjectRef) -> ActionResult {
+        let object = format!("{kind} {}/{}", owner.namespace, owner.name);
+        let Some(resource) = self.resources.get(kind).filter(ServedKind::is_namespaced) else {
+            let message =
+                "the API server does not serve this kind as a namespaced resource".to_owned();
+            return Err(ApplyError::Refused { object, message });
+        };
+
+        let api = resource.api(&self.client, &owner.namespace);
+        let params = delete_params_for_uid(&owner.uid);
+        let write = async { api.delete(&owner.name, &params).await.map(drop) };
+        match self.write("Owner", object, write).await {
+            Ok(()) | Err(ApplyError::Gone { .. } | ApplyError::Conflict { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes Belay's entry in the responders of a `lifecycle.k8s.io` Eviction.
+    async fn respond(&self, eviction: &ObjectRef, report: &ResponderUpdate) -> ActionResult {
+        let api: Api<Eviction> = Api::namespaced(self.client.clone(), &eviction.namespace);
+        let params = belay_patch_params();
+        let patch = Patch::Strategic(responder_patch(eviction, report));
+
+        let object = format!("Eviction {}/{}", eviction.namespace, eviction.name);
+        let write = api.patch_status(&eviction.name, &params, &patch);
+        let written = self.write("EvictionStatus", object, write).await?;
+        Ok(Superseded::from_write(eviction, &written.metadata))
+    }
+}
+
+/// Returns how error messages refer to a pod.
+pub fn describe_pod(pod: &ObjectRef) -> String {
+    format!("Pod {}/{}", pod.namespace, pod.name)
+}
+
+fn describe_hold(hold: &ObjectRef) -> String {
+    holds::display_name(&hold.namespace, &hold.name)
+}

@@ -1,0 +1,316 @@
+//! Lists the workloads, each with whether it is protected, why not, and its last hold.
+
+use std::collections::HashMap;
+
+use belay_cache::index::{Policy, SelectedWorkload};
+use belay_holds::policy::Source;
+use belay_holds::view::hold::{HoldView, Outcome};
+use belay_holds::view::{DeploymentView, ObjectRef, Strategy};
+use belay_terminal::page::{HumanReadable, Page, Row, Tone};
+use jiff::Timestamp;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::observed::{ObservedWorkloads, Selection};
+use super::pod::write_warnings;
+use super::unread::write_unread;
+use super::workload::{
+    describe_source, missing_gate, policies_in, without_policy, workload_conditions,
+};
+
+/// The protection of the workloads in one namespace or in all.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    #[serde(skip)]
+    is_preview: bool,
+    /// The Deployments, Rollouts and StatefulSets, sorted by namespace and name.
+    workloads: Vec<WorkloadReport>,
+    /// Outages of Belay, and labels that have no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+    /// What could not be read, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unread: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct WorkloadReport {
+    /// `KIND/NAMESPACE/NAME`.
+    workload: String,
+    #[serde(flatten)]
+    verdict: Verdict,
+    /// The most recently requested hold that still exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_hold: Option<LastHold>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Verdict {
+    /// Whether Belay holds evictions to keep the workload available.
+    protected: bool,
+    /// What protects the workload: `DefaultPolicy`, `Annotation` or `HandoverPolicy`. Otherwise why it is not protected.
+    reason: &'static str,
+    message: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct LastHold {
+    name: String,
+    node: String,
+    /// The hold's outcome, or its phase if it has none yet.
+    result: &'static str,
+    requested_at: String,
+    #[serde(skip)]
+    is_failure: bool,
+}
+
+impl Verdict {
+    fn unprotected(reason: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            protected: false,
+            reason,
+            message: message.into(),
+        }
+    }
+}
+
+/// Explains the selected workloads. In a preview, an outage of Belay is only a warning.
+pub(super) fn explain(
+    observed: &ObservedWorkloads,
+    selection: Selection<'_>,
+    is_preview: bool,
+    now: Timestamp,
+) -> Report {
+    let mut missing_gates = Vec::new();
+    let mut verdicts = deployment_verdicts(observed, selection, now, &mut missing_gates);
+    for ObjectRef {
+        namespace, name, ..
+    } in &observed.stateful_sets
+    {
+        let message = "a StatefulSet's pod cannot start until the old pod is gone; use several replicas and a \
+                       PodDisruptionBudget";
+        let id = [namespace, name, "StatefulSet"].map(str::to_owned);
+        verdicts.push((id, Verdict::unprotected("StatefulSet", message)));
+    }
+    verdicts.sort_by(|(one, _), (other, _)| one.cmp(other));
+
+    let outage = observed.health.outages().next().filter(|_| !is_preview);
+    let last_holds = last_holds(&observed.holds);
+    let mut workloads = Vec::new();
+    for ([namespace, name, kind], verdict) in verdicts {
+        let verdict = match outage {
+            Some(outage) if verdict.protected => {
+                Verdict::unprotected(outage.reason, &outage.message)
+            }
+            _ => verdict,
+        };
+        let last_hold = last_holds.get(&[&*namespace, &*name, &*kind]);
+        workloads.push(WorkloadReport {
+            workload: format!("{kind}/{namespace}/{name}"),
+            verdict,
+            last_hold: last_hold.map(|hold| LastHold::from(*hold)),
+        });
+    }
+
+    let outages = observed
+        .health
+        .outages()
+        .map(|outage| outage.message.clone());
+    Report {
+        is_preview,
+        workloads,
+        warnings: outages
+            .chain(observed.warnings.iter().cloned())
+            .chain(missing_gates)
+            .collect(),
+        unread: observed.unread.clone(),
+    }
+}
+
+/// The namespace, name and kind of a workload.
+type Id = [String; 3];
+
+fn deployment_verdicts(
+    observed: &ObservedWorkloads,
+    selection: Selection<'_>,
+    now: Timestamp,
+    warnings: &mut Vec<String>,
+) -> Vec<(Id, Verdict)> {
+    let default = &observed.settings.default_policy;
+    let mut policies = HashMap::new();
+
+    let mut verdicts = Vec::new();
+    for key in selection.keys(&observed.index) {
+        let policies = policies
+            .entry(key.namespace.clone())
+            .or_insert_with(|| policies_in(observed, &key.namespace));
+        verdicts.extend(
+            observed
+                .index
+                .with_deployment(&key, default, |selected, workload, _| {
+                    warnings.extend(missing_gate(observed, workload));
+                    let DeploymentView {
+                        namespace,
+                        name,
+                        kind,
+                        ..
+                    } = selected.deployment;
+                    let id = [namespace, name, kind.as_str()].map(str::to_owned);
+                    (id, verdict(observed, selected, policies, now))
+                }),
+        );
+    }
+    verdicts
+}
+
+fn verdict(
+    observed: &ObservedWorkloads,
+    selected: &SelectedWorkload<'_>,
+    policies: &[Policy],
+    now: Timestamp,
+) -> Verdict {
+    let deployment = selected.deployment;
+    if !observed.settings.hold_enabled {
+        return Verdict::unprotected("Disabled", "evictionHold.enabled is false");
+    }
+    if observed.settings.rules.excludes(&deployment.namespace) {
+        let message = "Belay never holds evictions in kube-system, in its own namespace, or in an excluded namespace";
+        return Verdict::unprotected("NamespaceExcluded", message);
+    }
+
+    let conditions = workload_conditions(observed, selected, policies, now);
+    let (Some(protection), Some([_, _, protected])) = (&selected.protection, conditions) else {
+        let (reason, message) = without_policy(observed, deployment);
+        return Verdict::unprotected(reason, message);
+    };
+    if protected.status != Some(true) {
+        let prefix = format!("{}: ", deployment.name);
+        let message = protected
+            .message
+            .strip_prefix(&prefix)
+            .unwrap_or(&protected.message);
+        return Verdict::unprotected(protected.reason, message);
+    }
+    if deployment.strategy == Strategy::Recreate {
+        let message = "Belay only keeps two pods from overlapping, so a drain causes downtime";
+        return Verdict::unprotected("Recreate", message);
+    }
+
+    Verdict {
+        protected: true,
+        reason: match protection.source {
+            Source::Default => "DefaultPolicy",
+            Source::Annotation => "Annotation",
+            Source::Policy(_) => "HandoverPolicy",
+        },
+        message: format!(
+            "protected by {}, with {}",
+            describe_source(&protection.source),
+            protection.settings.mode.as_str()
+        ),
+    }
+}
+
+/// Returns the most recently requested hold, by its workload's namespace, name and kind.
+fn last_holds(holds: &[HoldView]) -> HashMap<[&str; 3], &HoldView> {
+    let mut sorted: Vec<&HoldView> = holds.iter().collect();
+    // A hold that was not needed must not hide the handover that was requested with it.
+    sorted.sort_by_key(|hold| {
+        let was_needed = hold.status.outcome != Some(Outcome::NotNeeded);
+        (was_needed, hold.spec.requested_at, &hold.name)
+    });
+
+    sorted
+        .into_iter()
+        .map(|hold| {
+            let workload = &hold.spec.workload;
+            ([&*hold.namespace, &*workload.name, &*workload.kind], hold)
+        })
+        .collect()
+}
+
+impl From<&HoldView> for LastHold {
+    fn from(hold: &HoldView) -> Self {
+        let outcome = hold.status.outcome;
+        Self {
+            name: hold.name.clone(),
+            node: hold.spec.victim_node.clone(),
+            result: outcome.map_or(hold.status.phase.as_str(), Outcome::as_str),
+            requested_at: format!("{:.0}", hold.spec.requested_at),
+            is_failure: outcome.is_some_and(Outcome::is_failure),
+        }
+    }
+}
+
+impl WorkloadReport {
+    fn row(&self) -> Row {
+        let (protected, tone) = if self.verdict.protected {
+            ("Yes", Tone::Good)
+        } else {
+            ("No", Tone::Bad)
+        };
+        let last_hold = match &self.last_hold {
+            Some(hold) => format!("{}, requested at {}", hold.result, hold.requested_at),
+            None => "-".to_owned(),
+        };
+
+        let row = Row::new([&*self.workload, protected, self.verdict.reason, &last_hold])
+            .with_tone(1, tone);
+        if self.last_hold.as_ref().is_some_and(|hold| hold.is_failure) {
+            return row.with_tone(3, Tone::Bad);
+        }
+        row
+    }
+}
+
+impl HumanReadable for Report {
+    fn write(&self, page: &mut Page) {
+        let protected = self
+            .workloads
+            .iter()
+            .filter(|one| one.verdict.protected)
+            .count();
+        let summary = format!(" {protected} of {} workloads", self.workloads.len());
+        let title = if self.is_preview {
+            "Would be protected with this configuration:"
+        } else {
+            "Protected:"
+        };
+        page.heading(title, &summary);
+        write_warnings(page, self.warnings.iter());
+
+        if !self.workloads.is_empty() {
+            page.gap();
+        }
+        let rows: Vec<Row> = self.workloads.iter().map(WorkloadReport::row).collect();
+        page.table(&["WORKLOAD", "PROTECTED", "REASON", "LAST HOLD"], "", &rows);
+
+        self.write_reasons(page);
+        write_unread(page, &self.unread);
+    }
+}
+
+impl Report {
+    pub(super) fn is_empty(&self) -> bool {
+        self.workloads.is_empty()
+    }
+
+    /// Explains each reason once. A message that differs between workloads is shown for the first.
+    fn write_reasons(&self, page: &mut Page) {
+        let mut explained: Vec<&str> = Vec::new();
+        for WorkloadReport { verdict, .. } in &self.workloads {
+            if verdict.protected || explained.contains(&verdict.reason) {
+                continue;
+            }
+            if explained.is_empty() {
+                page.gap();
+                page.heading("Reasons:", "");
+            }
+            explained.push(verdict.reason);
+            page.bullet(&format!("{}: {}", verdict.reason, verdict.message));
+        }
+    }
+}
