@@ -4,7 +4,7 @@ mod check_config;
 mod cleanup;
 mod completions;
 mod connect;
-mod crds;
+pub(crate) mod crds;
 mod drain;
 mod explain;
 mod fit;

@@ -4,6 +4,7 @@ mod admin;
 pub(crate) mod controller;
 pub(crate) mod forecast;
 mod listener;
+pub(crate) mod metrics;
 mod process;
 pub(crate) mod webhook;
 

@@ -1,12 +1,14 @@
 //! A large synthetic cluster. Objects are generated as JSON, then parsed and projected as in the `belay` binary.
 
-use belay_cost_controller::cache::{CostSink, DeletionCostCache, TeeSink};
 use belay_cache::index::{Index, IndexSink, ObservedNode};
 use belay_cache::project;
-use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::project::intern::Interner;
-use belay_client::watch::Sink as _;
+use belay_cache::project::scale_down::CostExclusions;
+use belay_cache::second_cache::{SecondCache as _, TeeSink};
 use belay_cache::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_client::watch::Sink as _;
+use belay_cost_controller::cache::DeletionCostCache;
+use belay_cost_controller::watches::CostFeed;
 use belay_cost_ranking::Options;
 use belay_cost_ranking::cluster::{Cluster, KnownPod};
 use belay_holds::view::PodView;
@@ -131,39 +133,38 @@ pub(crate) fn populated_caches(size: Size) -> (Index, DeletionCostCache) {
 
 /// Populates both caches in the same way as the watches.
 fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
-    let mut sinks = TeeSink(IndexSink(index.clone()), CostSink(Some(costs.clone())));
+    let feed = CostFeed::new(costs.clone(), CostExclusions::default());
+    let mut sinks = TeeSink(IndexSink(index.clone()), Some(feed.sink()));
     let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
         let mut observed = ObservedNode {
             view: project::node(&node),
             at: now(),
         };
-        let mut facts = belay_cost_controller::project::node(&node, now());
         interner.node(&mut observed.view);
-        interner.node_facts(&mut facts);
-        (Some(observed), Some(facts))
+        (Some(observed), Some(feed.node(&node, &interner)))
     });
     sinks.replace(nodes.collect());
     let sets = (0..size.sets()).map(set).map(|set| {
-        let (mut view, mut known) = (project::replica_set(&set), belay_cost_controller::project::set(&set));
+        let mut view = project::replica_set(&set);
         interner.replica_set(&mut view);
-        interner.replica_set_uid(&mut known.set.uid);
-        (Some(view), Some(known))
+        (Some(view), Some(feed.replica_set(&set, &interner)))
     });
     sinks.replace(sets.collect());
-    sinks.replace(pod_views(size, interner).collect());
+    sinks.replace(pod_views(size, feed, interner).collect());
 }
 
 /// Projects every pod for both caches.
 fn pod_views(
     size: Size,
+    feed: CostFeed,
     interner: Interner,
 ) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |index| {
         let pod = pod(size, index);
         let mut view = project::pod(&pod, true);
-        let mut known = belay_cost_controller::project::pod(&pod, &CostExclusions::default(), now());
-        interner.pod(Some(&mut view), Some(&mut known));
+        interner.pod(&mut view);
+        let known = feed.pod(&pod, Some(&view), &interner);
         (Some(view), Some(known))
     })
 }

@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use belay_plan_controller::objects::Objects;
 use belay_client::watch::Sink as _;
 use belay_objects::{Kind, Node, Options, Pod};
 use belay_plan::PlanOptions;
+use belay_plan_controller::objects::Objects;
 use belay_planner::{plan, savings};
 use belay_scheduler::Builder;
 use serde_json::json;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use belay_cache::index::{Index, IndexSink, Policy, PolicyTarget};
-use belay_metrics::Metrics;
 use belay_cache::project;
 use belay_cache::settings::Settings;
 use belay_client::tasks::Tasks;
 use belay_client::watch::Sink as _;
 use belay_config::Config;
+use belay_metrics::Metrics;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::{Handlers, fail_open, router, runtime};
 use rustls::pki_types::pem::PemObject as _;
@@ -54,7 +54,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     insert_workload(&index);
     let metrics = Arc::new(Metrics::default());
     let telemetry = metrics.register(Telemetry::register);
-    let endpoints = router(Arc::new(handlers(index, metrics, &stop)?));
+    let endpoints = router(&Arc::new(handlers(index, metrics, &stop)?), Vec::new());
     let resolver = CertResolver::new();
     resolver.set_certified(certificate()?);
     let tls = resolver.server_config(None)?;

@@ -1,17 +1,18 @@
 //! Populates the webhook's cache with one pod for each case that gets a different response.
 
-use belay_cost_controller::cache::DeletionCostCache;
-use belay_cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, PolicyTarget};
-use belay_client::clock::Clock;
+use belay_cache::index::{
+    BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, PolicyTarget,
+};
 use belay_cache::project;
 use belay_cache::project::busy::OwnerFields;
-use belay_client::watch::Sink as _;
 use belay_cache::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_cost_ranking::cluster::Cluster;
+use belay_client::clock::Clock;
+use belay_client::watch::Sink as _;
+use belay_config::DeletionCost;
+use belay_cost_controller::cache::DeletionCostCache;
+use belay_cost_controller::options::empty_cluster;
 use belay_holds::view::GroupKind;
 use belay_holds::view::handover::RECORDS_ANNOTATION;
-use belay_config::DeletionCost;
-use jiff::SignedDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -132,14 +133,16 @@ pub(crate) fn index(index: &Index) {
 
 /// Returns a cache with two ranked nodes, and a ReplicaSet whose pods get a deletion cost when they are bound.
 pub(crate) fn costs(options: &DeletionCost) -> DeletionCostCache {
-    let mut cluster = Cluster::new(options.options(), SignedDuration::from_mins(10)).only_ranks();
+    let mut cluster = empty_cluster(options).only_ranks();
     let now = Clock::wall();
     for name in ["node-1", "node-2"] {
         let node =
             json!({ "metadata": { "name": name, "creationTimestamp": "2026-01-01T00:00:00Z" } });
         cluster.put_node(belay_cost_controller::project::node(&read(node), now));
     }
-    cluster.put_set(belay_cost_controller::project::set(&read(replica_set("many", "1", None, 3))));
+    cluster.put_set(belay_cost_controller::project::set(&read(replica_set(
+        "many", "1", None, 3,
+    ))));
     cluster.reconcile(now);
     DeletionCostCache::new(cluster)
 }

@@ -23,9 +23,9 @@ use std::path::Path;
 
 use belay_busy_rules::expression::{Expression, Inputs};
 use belay_cache::settings::Settings;
+use belay_config::Config;
 use belay_input::Cluster;
 use belay_manifests::Manifests;
-use belay_config::Config;
 use belay_testing::TempDir;
 use belay_webhook::review::{AdmissionResponse, Eviction, Review};
 use jiff::Timestamp;

@@ -8,25 +8,28 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use base64::Engine as _;
+use belay_busy_hints::handler::BUSY_PATH;
+use belay_busy_hints::handler::HintHandler;
 use belay_cache::index::Index;
-use belay_client::clock::Clock;
 use belay_cache::live::pods::LiveReader;
-use belay_metrics::Metrics;
 use belay_cache::project::scale_down::CostExclusions;
-use belay_cache::settings::Settings;
-use belay_client::tasks::Tasks;
 use belay_cache::rule_health::RuleHealth;
+use belay_cache::settings::Settings;
+use belay_client::clock::Clock;
+use belay_client::tasks::Tasks;
 use belay_client::watch::discovery::{Resources, ServedKind};
-use belay_holds::lifecycle;
 use belay_config::{Config, RuleSelector};
-use belay_cost_controller::bindings::BindingState;
+use belay_cost_controller::bindings::BINDINGS_PATH;
+use belay_cost_controller::bindings::BindingHandler;
+use belay_cost_controller::metrics::CostMetrics;
+use belay_execute_controller::steering::STEERING_PATH;
+use belay_holds::lifecycle;
+use belay_metrics::Metrics;
 use belay_webhook::pods;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::review::Review;
-use belay_cost_controller::bindings::BINDINGS_PATH;
-use belay_busy_hints::handler::BUSY_PATH;
+use belay_webhook::{Disabled, Handler};
 use belay_webhook::{EVICTION_PATH, Handlers, PODS_PATH, fail_open, router};
-use belay_execute_controller::steering::STEERING_PATH;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -137,13 +140,23 @@ impl Stage {
             &self.config,
             "belay-system",
         )));
-        router(Arc::new(Handlers {
+        let cost_metrics = Metrics::default().register(CostMetrics::register);
+        let others: Vec<Arc<dyn Handler>> = vec![
+            Arc::new(HintHandler),
+            Arc::new(BindingHandler::new(
+                costs,
+                Vec::new(),
+                self.left_out.clone(),
+                cost_metrics,
+            )),
+            Arc::new(Disabled(STEERING_PATH)),
+        ];
+        let handlers = Arc::new(Handlers {
             rule_health: RuleHealth {
                 pods: Vec::new(),
                 inputs: vec![Vec::new(); self.index.rules().len()],
             },
             rule_selectors: Arc::clone(&self.rule_selectors),
-            bindings: Some(BindingState::new(costs, Vec::new(), self.left_out.clone())),
             live: Some(live),
             resources: self.resources.clone(),
             clock: self.clock,
@@ -153,7 +166,8 @@ impl Stage {
                 self.recorder.clone(),
                 Arc::clone(&self.metrics),
             )
-        }))
+        });
+        router(&handlers, others)
     }
 
     /// Posts a body to every endpoint, and returns each outcome. Checks that:

@@ -11,9 +11,9 @@ use super::block_on;
 use super::connect::ConnectArgs;
 use super::output::{OutputArgs, write_err};
 use belay_cache::live::schemas;
+use belay_config::{Config, ConfigError, Mistake, Schemas};
 use belay_input::Cause;
 use belay_input::parsing::{MAX_OBJECT_BYTES, read_text};
-use belay_config::{Config, ConfigError, Mistake, Schemas};
 use belay_terminal::page::{HumanReadable, Page, Tone};
 
 pub(super) const HELP: &str = "Examples:

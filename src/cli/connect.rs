@@ -105,7 +105,8 @@ impl ConnectArgs {
 
     /// Like [`Self::connect_and_describe`], for a command that can outlast its connections and its login.
     pub(super) async fn connect_for_long_run(&self) -> anyhow::Result<(Client, String)> {
-        let client = connection::for_long_run(self.config().await?, &ProxyEnvironment::from_process())?;
+        let client =
+            connection::for_long_run(self.config().await?, &ProxyEnvironment::from_process())?;
         Ok((client, self.describe().await?))
     }
 

@@ -8,12 +8,12 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use belay_scheduler_input::{Input, add_warnings, answer_fit, is_pending};
 use belay_input::Source;
 use belay_manifests::{Manifests, NewObjects};
 use belay_objects::{FitQuery, Kind, Object, Pod};
 use belay_scheduler::Builder;
 use belay_scheduler::fit::FitReport;
+use belay_scheduler_input::{Input, add_warnings, answer_fit, is_pending};
 use clap::{Args, ValueHint};
 
 use self::pod_arg::PodArg;

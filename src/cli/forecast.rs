@@ -16,7 +16,6 @@ use std::process::ExitCode;
 use belay_forecast::{Forecast, Gap, Severity};
 use belay_forecast_report::{github_annotations, markdown, write_screen, write_wide};
 use belay_messages::ManifestAccount;
-use belay_plan_report::html;
 use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;
 

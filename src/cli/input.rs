@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
-use belay_devices::Features;
-use belay_scheduler_input::Input;
-use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
 use belay_config::PreferencesConfig;
+use belay_devices::Features;
+use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
 use belay_scheduler::Builder;
+use belay_scheduler_input::Input;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 

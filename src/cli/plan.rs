@@ -10,16 +10,16 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-use belay_scheduler_input::Input;
 use belay_input::karpenter_metrics;
 use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
 use belay_plan::{Plan, PlanOptions, Savings};
+use belay_plan_controller::execution::{Execution, RefusedNodePool};
+use belay_plan_controller::resource::ConsolidationPlanStatus;
 use belay_plan_report::html;
 use belay_plan_report::plan::{write_screen, write_wide};
 use belay_planner::{plan, savings};
-use belay_plan_controller::resource::ConsolidationPlanStatus;
-use belay_plan_controller::execution::{Execution, RefusedNodePool};
 use belay_scheduler::{Builder, NodePicture};
+use belay_scheduler_input::Input;
 use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;
 

@@ -2,9 +2,9 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
-use belay_scheduler_input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 use belay_scheduler::Builder;
 use belay_scheduler::template::{TemplateReport, templates};
+use belay_scheduler_input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 use clap::Args;
 
 use super::LogArgs;

@@ -12,13 +12,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
-use belay_writes::Applier;
 use belay_cache::index::Index;
 use belay_client::lease;
 use belay_client::lease::Leadership;
 use belay_client::rate::TokenBucket;
 use belay_client::watch::{settled, synced};
 use belay_controllers::Shared;
+use belay_writes::Applier;
 
 /// The options that only the controller has.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(crate) async fn run(
         applier: start_applier(&options, &process, Arc::clone(&leadership)),
         settings: Arc::clone(&process.settings),
         leadership,
-        metrics: Arc::clone(&process.metrics),
+        metrics: Arc::clone(&process.metrics.registry),
         health: process.health.clone(),
     };
     let loops = loops::start(&options, controller_options, &process, &shared);
@@ -109,7 +109,11 @@ fn start_election(
         if !are_caches_ready {
             return;
         }
-        let timing = lease::Timing::from(&config);
+        let timing = lease::Timing {
+            lease_duration: config.lease_duration,
+            renew_deadline: config.renew_deadline,
+            retry_period: config.retry_period,
+        };
         lease::run(
             client,
             namespace,
@@ -136,7 +140,7 @@ fn start_applier(
         write_rate,
         process.resources.clone(),
         options.pod_name.clone(),
-        Arc::clone(&process.metrics),
+        Arc::clone(&process.metrics.registry),
         &process.tasks,
     )
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use arc_swap::ArcSwap;
 use belay_busy_rules::Rule;
+use belay_cost_controller::options::empty_cluster;
 use belay_cost_ranking::cluster::Cluster;
 use kube::Client;
 use tokio::net::TcpListener;
@@ -15,20 +16,21 @@ use tokio_util::sync::CancellationToken;
 
 use super::Options;
 use super::admin::{self, Admin, Condition};
-use belay_cost_controller::cache::DeletionCostCache;
+use super::metrics::ServerMetrics;
 use belay_cache::index::{Index, WorkloadKey};
-use belay_client::connection;
-use belay_client::clock::Clock;
-use belay_metrics::Metrics;
 use belay_cache::populate::{WatchNeeds, start_watches, watch_busy_inputs};
-use belay_cost_controller::watches::{watch_consolidation_plan, watch_cost_inputs};
 use belay_cache::project::scale_down::CostExclusions;
+use belay_cache::rule_health::RuleHealth;
 use belay_cache::settings::{self, Settings};
+use belay_client::clock::Clock;
+use belay_client::connection;
 use belay_client::tasks::Tasks;
 use belay_client::watch::discovery::Resources;
 use belay_client::watch::{Health, Watches};
-use belay_cache::rule_health::RuleHealth;
 use belay_config::{Config, ConsolidationMode, RuleSelector};
+use belay_cost_controller::cache::DeletionCostCache;
+use belay_cost_controller::watches::CostFeed;
+use belay_cost_controller::watches::{watch_consolidation_plan, watch_cost_inputs};
 
 /// The state that both servers start with.
 pub(super) struct Process {
@@ -46,7 +48,7 @@ pub(super) struct Process {
     pub(super) rule_health: RuleHealth,
     /// `None` if deletion costs are disabled.
     pub(super) costs: Option<CostCache>,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: ServerMetrics,
     pub(super) tasks: Tasks,
     pub(super) watches: Watches,
     /// Canceled on SIGTERM, SIGINT or the failure of a task, which makes the server unready.
@@ -91,9 +93,7 @@ impl StartupConfig {
     /// Returns an empty cluster model for deletion costs, or `None` if they are disabled.
     pub(super) fn cost_model(&self) -> Option<Cluster> {
         let costs = &self.config.deletion_cost;
-        costs
-            .enabled
-            .then(|| Cluster::new(costs.options(), costs.initial_pause()))
+        costs.enabled.then(|| empty_cluster(costs))
     }
 }
 
@@ -121,12 +121,12 @@ impl Process {
 
         let stop = CancellationToken::new();
         let terminate = on_signal().context("failed to install signal handlers")?;
-        let metrics = Arc::new(Metrics::default());
+        let metrics = ServerMetrics::new();
         let tasks = Tasks::new(terminate.clone()).with_runtimes(background, lists);
         let watches = Watches {
             client: client.clone(),
             tasks: tasks.clone(),
-            metrics: metrics.clone(),
+            metrics: metrics.registry.watches.clone(),
             stop: stop.clone(),
         };
 
@@ -134,17 +134,20 @@ impl Process {
         let rules = config.rules(&options.namespace);
         let costs = cost_model.map(DeletionCostCache::new);
         let cost_exclusions = CostExclusions::new(rules.clone(), &rule_selectors, index.rules());
-        let needs = WatchNeeds::from_config(&config, costs.clone(), cost_exclusions);
+        let cost_feed = costs
+            .clone()
+            .map(|costs| CostFeed::new(costs, cost_exclusions.clone()));
+        let needs = WatchNeeds::from_config(&config);
         index.set_signals(&settings.load().signals, Clock::wall());
 
-        let watch_health = start_watches(&watches, &index, &resources, &needs);
+        let watch_health = start_watches(&watches, &index, &resources, &needs, cost_feed);
         let costs = costs.map(|costs| {
-            let mut health = watch_health.costs;
+            let mut health = watch_health.second;
             health.extend(start_cost_watches(&watches, &resources, &costs, &config));
             CostCache {
                 costs,
                 health,
-                left_out: needs.exclusions,
+                left_out: cost_exclusions,
             }
         });
         let rule_health = watch_busy_inputs(&watches, &index, &resources, &rule_selectors, &rules);
@@ -211,7 +214,7 @@ impl Process {
         listener: TcpListener,
         conditions: Vec<Condition>,
     ) -> JoinHandle<std::io::Result<()>> {
-        let metrics = Arc::clone(&self.metrics);
+        let metrics = Arc::clone(&self.metrics.registry);
         let admin = Admin {
             conditions: Arc::new(conditions),
             metrics: Arc::new(move || metrics.encode()),

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use belay_busy_hints::handler::HintHandler;
+use belay_cost_controller::bindings::BINDINGS_PATH;
 use belay_cost_ranking::cluster::Cluster;
+use belay_execute_controller::steering::STEERING_PATH;
+use belay_webhook::{Disabled, Handler};
 use futures::FutureExt as _;
 use kube::Client;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -15,18 +19,18 @@ use webhook_certs::{CertResolver, ClientAuth, Jitter, LeafRequest};
 use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
 use belay_cache::index::Index;
-use belay_execute_controller::steering::cache::SteeringCache;
-use belay_cache::trust::Trust;
-use belay_client::connection;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::populate::{detect_eviction_requests, watch_services};
+use belay_cache::trust::Trust;
+use belay_client::connection;
 use belay_client::tasks::lower_thread_priority;
 use belay_client::watch;
 use belay_config::{Certs, CertsMode};
-use belay_cost_controller::bindings::BindingState;
+use belay_cost_controller::bindings::BindingHandler;
+use belay_execute_controller::steering::SteeringHandler;
+use belay_execute_controller::steering::cache::SteeringCache;
 use belay_webhook::leaf::{ServingLeaf, Source};
 use belay_webhook::recorder::Recorder;
-use belay_execute_controller::steering::SteeringState;
 use belay_webhook::{Handlers, fallback, router, runtime, server_options};
 use webhook_server::{Server, Telemetry};
 
@@ -117,16 +121,17 @@ async fn serve(
     let tls = resolver
         .server_config(clients)
         .context("cannot set up TLS")?;
-    let handlers = start_handlers(options, &process, live, live_client);
+    let handlers = start_handlers(options, &process, live);
+    let router = router(&handlers, other_handlers(&process, live_client));
 
     let mut conditions = process.readiness_conditions(eviction_requests_health.as_ref());
     conditions.push(("certificate", Arc::new(move || leaf.ready())));
-    let telemetry = process.metrics.register(Telemetry::register);
+    let telemetry = process.metrics.registry.register(Telemetry::register);
     let admin_server = process.start_admin_server(admin_listener, conditions);
 
     tracing::info!(%listen, admin = %options.admin_listen, "serving");
     let failed_task = terminate_on_task_failure(&process);
-    let server = Server::https(tls, router(Arc::clone(&handlers)))
+    let server = Server::https(tls, router)
         .options(server_options())
         .fallback(fallback(handlers))
         .telemetry(telemetry);
@@ -156,19 +161,14 @@ fn start_serving_certificate(
         trust,
         certificate_source(&process.config.certs, options),
         resolver,
-        Arc::clone(&process.metrics),
+        Arc::clone(&process.metrics.registry),
         &process.tasks,
         process.stop.clone(),
     )
 }
 
 /// Creates the state of the admission handlers, and starts their background tasks.
-fn start_handlers(
-    options: &Options,
-    process: &Process,
-    live: LiveReader,
-    live_client: Client,
-) -> Arc<Handlers> {
+fn start_handlers(options: &Options, process: &Process, live: LiveReader) -> Arc<Handlers> {
     let Process {
         config,
         metrics,
@@ -179,26 +179,15 @@ fn start_handlers(
     let recorder = Recorder::start(
         &process.client,
         config.writes_per_second,
-        Arc::clone(metrics),
+        Arc::clone(&metrics.registry),
         tasks,
         stop,
     );
-    // Steering allows every Binding while its cache is not current, so its watch is not a readiness condition.
-    let steering = config
-        .consolidation
-        .steers_pods()
-        .then(|| SteeringState::new(SteeringCache::watch(&process.watches), live_client));
-    let bindings = process
-        .costs
-        .clone()
-        .map(|cache| BindingState::new(cache.costs, cache.health, cache.left_out));
 
     let handlers = Arc::new(Handlers {
         health: process.health.clone(),
         rule_health: process.rule_health.clone(),
         rule_selectors: Arc::clone(&process.rule_selectors),
-        bindings,
-        steering,
         live: Some(live),
         resources: process.resources.clone(),
         replica: identity(options.pod_name.as_deref()),
@@ -206,7 +195,7 @@ fn start_handlers(
             process.index.clone(),
             Arc::clone(&process.settings),
             recorder,
-            Arc::clone(metrics),
+            Arc::clone(&metrics.registry),
         )
     });
 
@@ -221,6 +210,29 @@ fn start_handlers(
     }
 
     handlers
+}
+
+/// Creates the handlers of busy hints, deletion costs and steering.
+fn other_handlers(process: &Process, live_client: Client) -> Vec<Arc<dyn Handler>> {
+    let bindings: Arc<dyn Handler> = match process.costs.clone() {
+        Some(cache) => Arc::new(BindingHandler::new(
+            cache.costs,
+            cache.health,
+            cache.left_out,
+            process.metrics.costs.clone(),
+        )),
+        None => Arc::new(Disabled(BINDINGS_PATH)),
+    };
+
+    // Steering allows every Binding while its cache is not current, so its watch is not a readiness condition.
+    let steering: Arc<dyn Handler> = if process.config.consolidation.steers_pods() {
+        let cache = SteeringCache::watch(&process.watches);
+        Arc::new(SteeringHandler::new(cache, live_client))
+    } else {
+        Arc::new(Disabled(STEERING_PATH))
+    };
+
+    vec![Arc::new(HintHandler), bindings, steering]
 }
 
 /// Makes a failed task trigger the same graceful shutdown as SIGTERM, so that the API server can switch to other

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use belay_client::testing::{ApiServer, Reply};
+use belay_config::testing::REQUIRED_KEYS;
 use belay_forecast::{
     Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query,
     Severity,
@@ -13,7 +14,6 @@ use belay_forecast::{
 use belay_input::{Cluster, Progress, Source};
 use belay_messages::Reason;
 use belay_plan::PlanOptions;
-use belay_config::testing::REQUIRED_KEYS;
 use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
 use belay_testing::TempDir;
 use parking_lot::Mutex;

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use belay_config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas};
+use belay_config::{
+    Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas,
+};
 use serde_json::{Value, json};
 
 use crate::busy;
@@ -42,7 +44,7 @@ fn assert_same_for_cli(values: &Value, rendered: &Config) {
                     .deletion_cost
                     .enabled
                     .then_some(&config.deletion_cost),
-                config.consolidation.options()
+                belay_plan_controller::options::plan_options(&config.consolidation)
             )
         )
     };

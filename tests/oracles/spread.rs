@@ -319,7 +319,7 @@ impl Case {
             }
         };
         let is_excluded = |index: &usize| {
-            self.pods[*index].node.is_none() || self.pods[*index].is_down(&self.options, self.now)
+            self.pods[*index].node.is_none() || self.options.is_down(&self.pods[*index], self.now)
         };
         let (excluded, counted): (Vec<usize>, Vec<usize>) =
             order.iter().partition(|index| is_excluded(index));

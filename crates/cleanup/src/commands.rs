@@ -11,13 +11,15 @@ use parking_lot::Mutex;
 use super::lists::list_all;
 use super::report::Cleaned;
 use super::{PASSES, is_retryable, read_error};
-use belay_execute_controller::writes::{perform, perform_in_order, target};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_client::connection::{node_claims, nodes};
-use belay_client::clock::Clock;
-use belay_execute_controller::live::{check_replacement_pods, claim_view, node_view, nominated_pods, recorded_state};
 use belay_client::call::read;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::clock::Clock;
+use belay_client::connection::{node_claims, nodes};
 use belay_client::rate::TokenBucket;
+use belay_execute_controller::live::{
+    check_replacement_pods, claim_view, node_view, nominated_pods, recorded_state,
+};
+use belay_execute_controller::writes::{perform, perform_in_order, target};
 use belay_plan_controller::resource::ConsolidationPlan;
 use belay_plan_controller::resource::{NAME, OBJECT};
 

@@ -1,14 +1,14 @@
 //! Removes the annotations and the label that an unfinished `belay drain` left on a node. The node can be in
 //! maintenance, so it remains cordoned. The nodes and pods of a run that is still active are skipped.
 
-use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
-use belay_writes::describe_pod;
-use belay_client::connection::nodes;
 use belay_cache::held_pod;
 use belay_cache::project::object_ref;
+use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
+use belay_client::connection::nodes;
 use belay_drain::{AbandonedClaims, LiveRuns, leftovers};
 use belay_forecast_input::pre_pull_pod::PRE_PULL_LABEL;
 use belay_holds::view::ObjectRef;
+use belay_writes::describe_pod;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ObjectMeta, Patch};
 use kube::{Api, Client};

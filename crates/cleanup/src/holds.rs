@@ -7,10 +7,10 @@ use kube::{Api, Client};
 use super::lists::list_all;
 use super::report::Cleaned;
 use super::{Pass, read_error};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_writes::holds;
 use belay_cache::populate;
+use belay_client::call::{ApplyError, with_timeout};
 use belay_client::rate::TokenBucket;
+use belay_writes::holds;
 
 /// Deletes the holds of unfinished handovers, or only lists them if `rate` is `None`. A failed deletion is only logged.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {

@@ -1,9 +1,9 @@
 //! Deletes the pre-pull pods of a `belay drain` that crashed.
 
 use belay_client::call::{ApplyError, with_timeout};
-use belay_writes::describe_pod;
 use belay_forecast_input::pre_pull_pod::is_pre_pull;
 use belay_holds::view::ObjectRef;
+use belay_writes::describe_pod;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ObjectMeta, Preconditions};
 use kube::{Api, Client};

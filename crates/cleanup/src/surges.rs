@@ -5,26 +5,26 @@
 //! full, because the replica count must come from the version that is patched.
 
 use anyhow::Context as _;
-use belay_scheduler_input::advice::with_advice;
 use belay_holds::handover::min_ready::{self, MIN_READY_LABEL};
 use belay_holds::hold::is_in_scope;
 use belay_holds::view::ScalerKind;
 use belay_holds::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
+use belay_scheduler_input::advice::with_advice;
 use kube::api::{DynamicObject, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::lists::select_metadata;
 use super::report::Cleaned;
 use super::{Keep, Pass, read_error};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_writes::{min_ready_patch, scaler_resource, write_surge};
-use belay_cache::project::autoscaler::scaled_object_kind;
-use belay_client::clock::Clock;
 use belay_cache::project;
 use belay_cache::project::autoscaler::is_owned_by_scaled_object;
+use belay_cache::project::autoscaler::scaled_object_kind;
 use belay_cache::project::object_ref;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::clock::Clock;
 use belay_client::rate::TokenBucket;
 use belay_client::watch::discovery::{Resources, ServedKind, look_up};
+use belay_writes::{min_ready_patch, scaler_resource, write_surge};
 
 /// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
 const SCALER_KINDS: [ScalerKind; 4] = [
@@ -42,7 +42,7 @@ pub(super) async fn pass(
     keep: Keep<'_>,
 ) -> anyhow::Result<Pass> {
     let resources = Resources::default();
-    for kind in [scaled_object(), project::rollout::kind()] {
+    for kind in [scaled_object_kind(), project::rollout::kind()] {
         let served = look_up(client, &kind)
             .await
             .map_err(|error| with_advice(&error))

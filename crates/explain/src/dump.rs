@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
-use belay_client::clock::Clock;
 use belay_cache::settings::Settings;
-use belay_client::watch::Sink as _;
 use belay_cache::subset;
 use belay_cache::subset::PodSubset;
 use belay_cache::{populate, project};
+use belay_client::clock::Clock;
+use belay_client::watch::Sink as _;
+use belay_cost_controller::options::{empty_cluster, ranking_options};
 
+use belay_config::Config;
 use belay_holds::view::{GroupKind, ScalerKind};
 use belay_input::Cluster;
 use belay_objects::{Kind, Meta, Object, Pod, PodTargets, RelatedKind, ResourceQuota, Workload};
-use belay_config::Config;
 use belay_scheduler::Builder;
 use belay_scheduler::builder::rejects_another_pod;
 use jiff::Timestamp;
@@ -185,28 +186,38 @@ impl Dump {
         let costs = &self.config.deletion_cost;
         let related = &self.cluster.related;
         let now = self.now;
-        let mut cluster =
-            belay_cost_ranking::cluster::Cluster::new(costs.options(), costs.initial_pause());
+        let mut cluster = empty_cluster(costs);
 
         for set in related.workloads(RelatedKind::ReplicaSet) {
             cluster.put_set(belay_cost_controller::project::set(&(&set).into()));
         }
         for set in related.workloads(RelatedKind::ReplicationController) {
-            cluster.put_set(belay_cost_controller::project::replication_controller(&(&set).into()).0);
+            cluster
+                .put_set(belay_cost_controller::project::replication_controller(&(&set).into()).0);
         }
         for deployment in related.workloads(RelatedKind::Deployment) {
-            cluster.put_deployment(belay_cost_controller::project::deployment(&(&deployment).into()));
+            cluster.put_deployment(belay_cost_controller::project::deployment(
+                &(&deployment).into(),
+            ));
         }
 
         let objects = self.cluster.clone();
         objects.for_each_object(&mut |object| match object {
-            Object::Node(node) => cluster.put_node(belay_cost_controller::project::node(&(&*node).into(), now)),
+            Object::Node(node) => {
+                cluster.put_node(belay_cost_controller::project::node(&(&*node).into(), now))
+            }
             Object::Pod(pod) => {
                 let subset = PodSubset::with_restarts(&pod);
-                cluster.put_pod(belay_cost_controller::project::pod(&subset, &exclusions, now), now);
+                cluster.put_pod(
+                    belay_cost_controller::project::pod(&subset, &exclusions, now),
+                    now,
+                );
             }
             Object::PodDisruptionBudget(budget) => {
-                cluster.put_budget(belay_cost_controller::project::budget(&subset::budget(&budget), now));
+                cluster.put_budget(belay_cost_controller::project::budget(
+                    &subset::budget(&budget),
+                    now,
+                ));
             }
             _ => {}
         })?;
@@ -234,7 +245,7 @@ impl Dump {
 
         Ok(ObservedCluster {
             cluster,
-            options: costs.options(),
+            options: ranking_options(costs),
             enabled: costs.enabled,
             shows_cost_owners: false,
             unread,

@@ -7,24 +7,28 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use belay_busy_rules::{BusyPod, Rule};
-use belay_cache::project::autoscaler::scaled_object_kind;
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
-use belay_client::connection::describe;
-use belay_client::clock::Clock;
-use belay_client::call::read;
 use belay_cache::live::pods::{LiveFacts, LiveReader};
-use belay_client::paging::list_paged;
 use belay_cache::populate;
 use belay_cache::project;
+use belay_cache::project::autoscaler::scaled_object_kind;
 use belay_cache::settings::Settings;
+use belay_cache::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    ReplicationControllerSubset,
+};
+use belay_client::call::read;
+use belay_client::clock::Clock;
+use belay_client::connection::describe;
+use belay_client::paging::list_paged;
 use belay_client::watch::Sink;
 use belay_client::watch::discovery::{Resources, look_up};
-use belay_cache::subset::{AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset};
+use belay_config::{Config, Consolidation, ConsolidationMode};
+use belay_cost_controller::options::{empty_cluster, ranking_options};
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
 use belay_objects::{Kind, Namespace, Pod, PodTargets, RelatedKind, ResourceQuota};
-use belay_config::{Config, Consolidation, ConsolidationMode};
 use belay_resources::{EvictionHold, HandoverPolicy};
 use belay_scheduler::builder::rejects_another_pod;
 use jiff::Timestamp;
@@ -42,8 +46,8 @@ use super::observed::{
     BusyRules, GovernedPod, ObservedCluster, ObservedPod, ObservedWorkloads, Selection,
     controller_to_look_up, quotas_in,
 };
-use belay_scheduler_input::advice::with_advice;
 use belay_forecast_input::related::list_related;
+use belay_scheduler_input::advice::with_advice;
 
 /// Label selector for the chart's objects. It does not depend on the name of the Helm release.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
@@ -218,7 +222,7 @@ pub(super) async fn cluster(
 ) -> anyhow::Result<ObservedCluster> {
     let exclusions = BusyRules::compile(config)?.cost_exclusions(config, belay_namespace);
     let costs = &config.deletion_cost;
-    let mut cluster = Cluster::new(costs.options(), costs.initial_pause());
+    let mut cluster = empty_cluster(costs);
 
     for node in list_required::<NodeSubset>(client, "nodes").await? {
         cluster.put_node(belay_cost_controller::project::node(&node, now));
@@ -227,7 +231,10 @@ pub(super) async fn cluster(
         cluster.put_set(belay_cost_controller::project::set(&set));
     }
     for pod in list_required::<PodSubset>(client, "pods").await? {
-        cluster.put_pod(belay_cost_controller::project::pod(&pod, &exclusions, now), now);
+        cluster.put_pod(
+            belay_cost_controller::project::pod(&pod, &exclusions, now),
+            now,
+        );
     }
 
     let mut unread = load_optional_kinds(client, &mut cluster, now).await;
@@ -240,7 +247,7 @@ pub(super) async fn cluster(
     cluster.reconcile(now);
     Ok(ObservedCluster {
         cluster,
-        options: costs.options(),
+        options: ranking_options(costs),
         enabled: costs.enabled,
         shows_cost_owners: true,
         unread,
@@ -613,7 +620,7 @@ impl<'a> Fetcher<'a> {
         let views = horizontal.iter().map(project::autoscaler::horizontal);
         sink(ScalerKind::HorizontalPodAutoscaler).replace(views.collect());
 
-        match list_custom(self.client, &scaled_object(), self.namespace).await {
+        match list_custom(self.client, &scaled_object_kind(), self.namespace).await {
             Ok(scaled_objects) => {
                 let views = scaled_objects
                     .iter()

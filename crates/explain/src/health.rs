@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use belay_cache::index::{Index, WorkloadKey};
-use belay_client::connection::describe;
 use belay_client::clock::Clock;
+use belay_client::connection::describe;
+use belay_config::{Config, DefaultPolicy};
 use belay_holds::policy_status::Outage;
 use belay_holds::probe::{EVICTION_ENTRY, NotReachedReason};
-use belay_config::{Config, DefaultPolicy};
 use jiff::SignedDuration;
 use k8s_openapi::api::admissionregistration::v1::{
     ValidatingWebhook, ValidatingWebhookConfiguration,

@@ -21,12 +21,12 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use belay_client::clock::Clock;
-use belay_scheduler_input::live::add_karpenter_metrics;
+use belay_config::Config;
 use belay_holds::view::WorkloadKind;
 use belay_input::Cluster;
 use belay_objects::FitQuery;
-use belay_config::Config;
 use belay_scheduler::fit::FitReport;
+use belay_scheduler_input::live::add_karpenter_metrics;
 use jiff::Timestamp;
 use kube::Client;
 
@@ -107,9 +107,12 @@ impl Explainer {
                 belay_namespace,
                 ..
             } => {
-                let mut cluster =
-                    belay_scheduler_input::read_live_cluster(client, belay_namespace, belay_scheduler_input::Kinds::Scheduling)
-                        .await?;
+                let mut cluster = belay_scheduler_input::read_live_cluster(
+                    client,
+                    belay_namespace,
+                    belay_scheduler_input::Kinds::Scheduling,
+                )
+                .await?;
                 add_karpenter_metrics(&mut cluster, client).await;
                 cluster
             }

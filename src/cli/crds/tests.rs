@@ -1,4 +1,4 @@
-use belay_resources::*;
+use super::*;
 
 #[test]
 fn chart_crds_match_rust_types() {

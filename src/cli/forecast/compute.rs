@@ -8,12 +8,12 @@ use belay_client::clock::Clock;
 use belay_forecast::{Baseline, Forecast};
 use belay_forecast_input::forecast::installation::{Installation, load_config};
 use belay_forecast_input::forecaster::Forecaster;
-use belay_scheduler_input::Input;
 use belay_input::{Cluster, Ignore, Source};
 use belay_manifests::{ChangeSet, Manifests, Purpose};
 use belay_messages::{Warning, WarningReason};
 use belay_objects::InstanceType;
 use belay_scheduler::builder::SavedNodes;
+use belay_scheduler_input::Input;
 use jiff::Timestamp;
 
 use super::args::ForecastArgs;

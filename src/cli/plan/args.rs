@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use belay_plan::{MinSavings, PlanOptions};
-use belay_config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig, parse_duration};
+use belay_config::{
+    Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, MinSavingsConfig,
+    SearchConfig, parse_duration,
+};
+use belay_plan::PlanOptions;
+use belay_plan_controller::options::plan_options;
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
@@ -95,7 +99,7 @@ pub(super) struct SearchArgs {
         allow_negative_numbers = true,
         help_heading = "Search"
     )]
-    min_savings: Option<MinSavings>,
+    min_savings: Option<MinSavingsConfig>,
 }
 
 fn deadline(text: &str) -> Result<Duration, String> {
@@ -108,17 +112,17 @@ fn deadline(text: &str) -> Result<Duration, String> {
 impl SearchArgs {
     /// Returns the configured options, overridden by the flags.
     pub(super) fn options(&self, configured: &Consolidation) -> PlanOptions {
-        let configured = configured.options();
-        PlanOptions {
-            coverage: self.coverage.map_or(configured.coverage, Into::into),
-            isolation: self.isolation.map_or(configured.isolation, Into::into),
-            destinations: self
-                .destinations
-                .map_or(configured.destinations, Into::into),
-            search: self.search.map_or(configured.search, Into::into),
+        let overridden = Consolidation {
+            coverage: self.coverage.unwrap_or(configured.coverage),
+            isolation: self.isolation.unwrap_or(configured.isolation),
+            destinations: self.destinations.unwrap_or(configured.destinations),
+            search: self.search.unwrap_or(configured.search),
             min_savings: self.min_savings.unwrap_or(configured.min_savings),
+            ..configured.clone()
+        };
+        PlanOptions {
             node_pools: self.node_pools.clone(),
-            ..configured
+            ..plan_options(&overridden)
         }
     }
 

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+use belay_config::{ConfigError, Consolidation, ConsolidationMode};
 use belay_input::parsing::read_text;
 use belay_input::{Configuration, Source};
 use belay_plan::NamespaceExclusions;
-use belay_config::{ConfigError, Consolidation, ConsolidationMode};
 use belay_plan_controller::exclusions::parse_namespace_exclusions;
 
 /// The configured settings of a plan.

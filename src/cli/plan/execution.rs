@@ -4,8 +4,8 @@ use kube::{Api, Client};
 
 use crate::cli::output::write_err;
 use belay_client::connection::describe;
-use belay_plan_controller::resource::{NAME, OBJECT};
 use belay_plan_controller::resource::{ConsolidationPlan, ConsolidationPlanStatus};
+use belay_plan_controller::resource::{NAME, OBJECT};
 use belay_terminal::page::Page;
 use belay_terminal::words::list_within_width;
 

@@ -1,8 +1,8 @@
 use std::path::Path;
 
+use belay_config::Consolidation;
 use belay_messages::Reason;
 use belay_plan::MinSavings;
-use belay_config::Consolidation;
 use belay_scheduler::scheduler::Search;
 use clap::Parser;
 

@@ -8,17 +8,20 @@ use tokio::task::JoinHandle;
 use super::{ControllerOptions, plans};
 use crate::server::Options;
 use crate::server::process::Process;
+use belay_busy_hints::controller;
 use belay_cache::index::WorkloadKey;
-use belay_cache::trust::Trust;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::probe::Prober;
 use belay_cache::populate::watch_evictions;
 use belay_cache::project::scale_down::CostExclusions;
+use belay_cache::trust::Trust;
 use belay_client::watch::Health;
-use belay_controllers::queue::PendingWrites;
-use belay_controllers::{OwnPod, Shared, certificates, config_check, eviction_requests, handover, history, policies, probe, standby, unprotected};
-use belay_busy_hints::controller;
 use belay_config::CertsMode;
+use belay_controllers::queue::PendingWrites;
+use belay_controllers::{
+    OwnPod, Shared, certificates, config_check, eviction_requests, handover, history, policies,
+    probe, standby, unprotected,
+};
 
 /// The running control loops.
 pub(super) struct ControlLoops {
@@ -132,6 +135,7 @@ impl ControllerFactory<'_> {
         let cost_cache = self.process.costs.as_ref()?;
         Some(belay_cost_controller::Controller::new(
             self.shared.clone(),
+            self.process.metrics.costs.clone(),
             cost_cache.costs.clone(),
             cost_cache.health.clone(),
             self.own_pod(),

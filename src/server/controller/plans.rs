@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use crate::server::process::Process;
+use belay_config::ConsolidationMode;
+use belay_controllers::Shared;
 use belay_plan_controller::busy_pods::BusyPods;
 use belay_plan_controller::{Controller, Planner, Publisher};
-use belay_controllers::Shared;
-use belay_config::ConsolidationMode;
 
 /// Starts the tasks, unless `consolidation.mode` is `Off`. They run until [`Process::terminate`] is canceled. `owner`
 /// is the ClusterRole that owns the ConsolidationPlan.
@@ -51,12 +51,19 @@ pub(super) fn start(
         config: config.clone(),
         settings: Arc::clone(&shared.settings),
         leadership: Arc::clone(&shared.leadership),
-        metrics: Arc::clone(&shared.metrics),
+        metrics: process.metrics.plans.clone(),
+        watch_metrics: shared.metrics.watches.clone(),
         last_command_nodes: parking_lot::Mutex::default(),
     };
     let plan_task = tasks.spawn("plans", plans.run(terminate.clone()));
 
-    let commands = belay_execute_controller::Controller::new(shared.clone(), planner, config, busy_pods);
+    let commands = belay_execute_controller::Controller::new(
+        shared.clone(),
+        process.metrics.commands.clone(),
+        planner,
+        config,
+        busy_pods,
+    );
     let command_task = tasks.spawn("commands", commands.run(terminate.clone()));
 
     vec![cache_task, plan_task, command_task]

@@ -140,11 +140,8 @@ const CERTIFICATES: &[&str] = &[
 /// The code that executes a consolidation plan, and its tests.
 const EXECUTION: &[&str] = &[
     "crates/cleanup/src/commands.rs",
-    "crates/consolidation/execute/controller/src/writes",
-    "crates/consolidation/execute/controller/src",
-    "crates/consolidation/execute/steps/src",
+    "crates/consolidation/execute/",
     "crates/consolidation/planner/src/execute",
-    "crates/consolidation/execute/controller/src/steering.rs",
     "tests/suites/execute",
 ];
 
@@ -262,12 +259,8 @@ pub(super) static STAGES: &[Stage] = &[
     suite("execute", Tier::Release, &["execute::"], [1, 4])
         .needs(&[Need::Karpenter])
         .subject(EXECUTION),
-    suite("cost", Tier::Release, &["cost::"], [2, 1]).subject(&[
-        "crates/consolidation/deletion-costs/controller/src/cache",
-        "crates/consolidation/deletion-costs/controller/src",
-        "crates/consolidation/deletion-costs/ranking/src",
-        "tests/suites/cost",
-    ]),
+    suite("cost", Tier::Release, &["cost::"], [2, 1])
+        .subject(&["crates/consolidation/deletion-costs/", "tests/suites/cost"]),
     suite("karpenter", Tier::Extended, &["karpenter::"], [1, 3]).needs(&[Need::Karpenter]),
     suite(
         "karpenter-comparisons",

@@ -1,12 +1,14 @@
 //! Field managers, preconditions and timeouts for API calls.
 
-pub mod error;
+mod error;
 use std::time::Duration;
 
-use belay_holds::view::ObjectRef;
-use kube::api::{DeleteParams, PatchParams, PostParams, Preconditions};
+use belay_kube_rules::object::ObjectRef;
+use kube::Api;
+use kube::api::{DeleteParams, DynamicObject, PatchParams, PostParams, Preconditions};
+use serde::de::DeserializeOwned;
 
-use crate::call::ApplyError;
+pub use error::{ApplyError, result_label};
 
 /// Belay's field manager. A policy can specify another for the writes to a workload or its autoscaler.
 pub const FIELD_MANAGER: &str = "belay";
@@ -15,7 +17,8 @@ pub const FIELD_MANAGER: &str = "belay";
 /// should be made again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn patch_params_for(manager: &str) -> PatchParams {
+/// Returns patch parameters with this field manager.
+pub fn patch_params_for(manager: &str) -> PatchParams {
     PatchParams {
         field_manager: Some(manager.to_owned()),
         ..PatchParams::default()
@@ -28,7 +31,7 @@ pub fn belay_patch_params() -> PatchParams {
 }
 
 /// Returns the parameters for creating an object with Belay's field manager.
-pub(super) fn belay_post_params() -> PostParams {
+pub fn belay_post_params() -> PostParams {
     PostParams {
         field_manager: Some(FIELD_MANAGER.to_owned()),
         ..PostParams::default()
@@ -36,7 +39,7 @@ pub(super) fn belay_post_params() -> PostParams {
 }
 
 /// Returns delete parameters that require the object's UID and resourceVersion to be unchanged.
-pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
+pub fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions {
         uid: Some(object.uid.clone()),
         resource_version: Some(object.resource_version.clone()),
@@ -44,7 +47,7 @@ pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
 }
 
 /// Returns delete parameters that require only the object's UID.
-pub(super) fn delete_params_for_uid(uid: &str) -> DeleteParams {
+pub fn delete_params_for_uid(uid: &str) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions {
         uid: Some(uid.to_owned()),
         resource_version: None,
@@ -72,4 +75,24 @@ pub async fn with_custom_timeout<T>(
             Err(ApplyError::Unreachable { object, message })
         }
     }
+}
+
+/// Converts an object to one of the types in `belay-objects`.
+pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
+    serde_json::to_string(object)
+        .and_then(|json| serde_json::from_str(&json))
+        .map_err(kube::Error::SerdeError)
+}
+
+/// Reads an object, and converts it with [`read`]. Returns `None` if it does not exist. Errors include `description`.
+pub async fn get_as<T: DeserializeOwned>(
+    api: &Api<DynamicObject>,
+    name: &str,
+    description: String,
+) -> Result<Option<T>, ApplyError> {
+    let get = async {
+        let object = api.get_opt(name).await?;
+        object.as_ref().map(read).transpose()
+    };
+    with_timeout(description, get).await
 }

@@ -19,8 +19,6 @@ mod transport;
 
 use std::time::Duration;
 
-use belay_holds::hold::UNRECORDED_GRACE;
-use belay_holds::hold::stale_cache::STALE_CACHE_GRACE;
 use http::header::{ACCEPT_ENCODING, HeaderValue, USER_AGENT};
 use hyper_util::client::legacy::connect::HttpConnector;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
@@ -56,13 +54,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time until a silent watch has a new connection. Its first retry can take a pooled connection that is about to
 /// time out, and the request restarts that timeout.
-const RECONNECTED_WITHIN: Duration = SILENCE_TIMEOUT
+pub const RECONNECTED_WITHIN: Duration = SILENCE_TIMEOUT
     .saturating_mul(2)
     .saturating_add(CONNECT_TIMEOUT);
-
-// Holds that wait for the cache must outlast the recovery.
-const _: () = assert!(RECONNECTED_WITHIN.as_secs() < STALE_CACHE_GRACE.as_secs());
-const _: () = assert!(RECONNECTED_WITHIN.as_secs() < UNRECORDED_GRACE.as_secs());
 
 /// Describes a client error in one line: the API server's message, or why the API server is unreachable.
 pub fn describe(error: &kube::Error) -> String {

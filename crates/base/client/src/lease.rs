@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use belay_config::LeaderElection;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::PostParams;
@@ -19,8 +18,8 @@ use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::connection;
 use super::clock::Clock;
+use crate::connection;
 
 /// The timing of leader election.
 #[derive(Clone, Copy, Debug)]
@@ -31,16 +30,6 @@ pub struct Timing {
     pub renew_deadline: Duration,
     /// Interval between attempts to acquire or renew the Lease.
     pub retry_period: Duration,
-}
-
-impl From<&LeaderElection> for Timing {
-    fn from(election: &LeaderElection) -> Self {
-        Self {
-            lease_duration: election.lease_duration,
-            renew_deadline: election.renew_deadline,
-            retry_period: election.retry_period,
-        }
-    }
 }
 
 /// The leadership state of this process, which is checked before each write.

@@ -1,9 +1,10 @@
-pub mod watch;
-pub mod lease;
-pub mod tasks;
-pub mod rate;
-pub mod paging;
-pub mod clock;
-pub mod testing;
 pub mod call;
+pub mod clock;
 pub mod connection;
+pub mod lease;
+pub mod paging;
+pub mod rate;
+pub mod tasks;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod watch;

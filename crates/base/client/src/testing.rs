@@ -1,5 +1,12 @@
 //! A fake API server on the loopback interface, for use with a real client.
 
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "only tests call this code"
+)]
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -10,7 +17,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::ListenerExt as _;
-use belay_holds::view::GroupKind;
+use belay_kube_rules::object::GroupKind;
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
 use kube::{Client, Config};

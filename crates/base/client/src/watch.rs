@@ -6,6 +6,7 @@
 //! during the outage. So this module discards such a watcher and starts a new one with a list.
 
 pub mod discovery;
+mod metrics;
 pub mod mounted;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use belay_metrics::Metrics;
+pub use self::metrics::WatchMetrics;
 use crate::tasks::Tasks;
 
 /// Initial delay after a watch fails.
@@ -288,45 +289,6 @@ async fn wait_for_all(
     true
 }
 
-/// The watches that busy rules need.
-#[derive(Clone, Debug, Default)]
-pub struct RuleHealth {
-    /// The watch of each rule's selected pods, by rule index.
-    pub pods: Vec<Health>,
-    /// The watches of the other objects that each rule reads, by rule index.
-    pub inputs: Vec<Vec<Health>>,
-}
-
-impl RuleHealth {
-    /// Returns whether the pod watches of all rules have synced.
-    pub fn are_governed_pods_synced(&self) -> bool {
-        self.pods.iter().all(Health::is_synced)
-    }
-
-    /// Returns a one-line error until the input watches of this rule have synced.
-    pub fn inputs_ready(&self, rule: usize) -> Result<(), String> {
-        self.inputs_of(rule).iter().try_for_each(Health::ready)
-    }
-
-    /// Like [`Self::inputs_ready`], but also returns the error of a watch that has synced and now keeps failing.
-    pub fn inputs_current(&self, rule: usize) -> Result<(), String> {
-        self.inputs_ready(rule)?;
-
-        for watch in self.inputs_of(rule) {
-            if watch.persistent_error().is_some()
-                && let Some(error) = watch.stale_error()
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    fn inputs_of(&self, rule: usize) -> &[Health] {
-        self.inputs.get(rule).map_or(&[], Vec::as_slice)
-    }
-}
-
 /// The shared context for starting watches.
 #[derive(Clone)]
 pub struct Watches {
@@ -334,7 +296,7 @@ pub struct Watches {
     /// The supervisor that detects a watch task that exits.
     pub tasks: Tasks,
     /// The metrics that report failing watches.
-    pub metrics: Arc<Metrics>,
+    pub metrics: WatchMetrics,
     /// Stops all watches.
     pub stop: CancellationToken,
 }
@@ -370,7 +332,7 @@ impl Watches {
         K: Resource + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
         V: Send + 'static,
     {
-        let health = Health::new(Arc::clone(&what), self.metrics.watch_failing(what));
+        let health = Health::new(Arc::clone(&what), self.metrics.failing(what));
         let watch_task = run(
             api,
             config,

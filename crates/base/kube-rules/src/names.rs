@@ -1,5 +1,8 @@
 //! Validates names like the API server does (Kubernetes `apimachinery/pkg/util/validation`).
 
+/// The name of the only ConsolidationPlan.
+pub const CONSOLIDATION_PLAN: &str = "cluster";
+
 /// Maximum length of a DNS label and of a label value.
 const MAX_LABEL_LEN: usize = 63;
 

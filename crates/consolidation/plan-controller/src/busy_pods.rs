@@ -1,8 +1,8 @@
 //! Lists the pods that exclude their nodes from consolidation because a busy rule reports them as busy.
 
 use belay_cache::index::Index;
-use belay_client::clock::Clock;
 use belay_cache::rule_health::RuleHealth;
+use belay_client::clock::Clock;
 
 /// A handle for listing busy pods. Cheap to clone.
 #[derive(Clone)]

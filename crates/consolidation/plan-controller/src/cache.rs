@@ -6,8 +6,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_client::call::with_timeout;
 use crate::objects::{Entry, Objects};
+use belay_client::call::with_timeout;
 use belay_client::watch::discovery::{Resources, WatchedKind, follow};
 use belay_client::watch::{Health, Sink, Watches};
 use belay_holds::view::GroupKind;

@@ -6,8 +6,8 @@ use k8s_openapi::Resource as _;
 use kube::{Api, Client};
 
 use belay_client::call::belay_post_params;
-use belay_writes::Applier;
 use belay_client::call::{ApplyError, with_timeout};
+use belay_writes::Applier;
 
 /// Returns the ConsolidationPlan, and creates it first if it does not exist.
 pub async fn ensure(client: &Client, applier: &Applier) -> Result<ConsolidationPlan, ApplyError> {

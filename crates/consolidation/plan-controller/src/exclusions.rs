@@ -7,16 +7,15 @@ use belay_plan::NamespaceExclusions;
 use serde::Deserialize;
 use serde_json::Value;
 
-use belay_config::{Config, ConfigError, values};
+use belay_cache::settings::Settings;
+use belay_config::{ConfigError, merged_documents};
 
-impl Config {
-    /// Returns the namespaces whose pods keep their nodes in `Execute` mode.
-    pub fn namespace_exclusions(&self, own_namespace: &str) -> NamespaceExclusions {
-        NamespaceExclusions {
-            listed: self.eviction_hold.excluded_namespaces.clone(),
-            scope: self.scope.namespaces.clone(),
-            own_namespace: own_namespace.to_owned(),
-        }
+/// Returns the namespaces whose pods keep their nodes in `Execute` mode.
+pub fn namespace_exclusions(settings: &Settings) -> NamespaceExclusions {
+    NamespaceExclusions {
+        listed: settings.rules.excluded_namespaces.clone(),
+        scope: settings.rules.scope.clone(),
+        own_namespace: settings.own_namespace.clone(),
     }
 }
 
@@ -39,7 +38,7 @@ struct ScopeKeys {
     namespaces: Option<Vec<String>>,
 }
 
-/// Like [`Config::namespace_exclusions`], for the CLI. It ignores all other keys of the configuration or Helm values.
+/// Like [`namespace_exclusions`], for the CLI. It ignores all other keys of the configuration or Helm values.
 ///
 /// # Errors
 /// Fails if `text` is not valid YAML, or if one of the two keys is not a list of names.
@@ -52,7 +51,7 @@ pub fn parse_namespace_exclusions(
         path: path.into(),
         message,
     };
-    let file = values::merged_documents(text).map_err(parse_error)?;
+    let file = merged_documents(text).map_err(parse_error)?;
     let keys: ExclusionKeys =
         serde_path_to_error::deserialize(Value::Object(file.unwrap_or_default()))
             .map_err(|error| parse_error(without_value(&error.to_string())))?;

@@ -6,6 +6,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use belay_execute_steps as decided;
 use belay_execute_steps::{NodeClaimRequirements, Reason, Source, Step};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;

@@ -4,19 +4,20 @@
 //! affects the result. It starts no sooner than `consolidation.interval` after the previous plan finished, unless the
 //! executor requests a new plan because a command has ended.
 
+mod autoscaler_status;
+pub mod busy_pods;
+mod cache;
+pub mod create;
 pub mod exclusions;
 pub mod execution;
-pub mod resource;
-pub mod metrics;
-pub mod create;
-pub mod objects;
-pub mod busy_pods;
-mod autoscaler_status;
-mod cache;
 mod job;
 mod messages;
+pub mod metrics;
+pub mod objects;
+pub mod options;
 mod planner;
 mod publish;
+pub mod resource;
 mod status;
 mod truncate;
 mod unreadable;
@@ -25,19 +26,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::exclusions::namespace_exclusions;
+use crate::metrics::PlanMetrics;
+use crate::resource::ConsolidationPlan;
+use crate::resource::{NAME, Published};
 use arc_swap::ArcSwap;
+use belay_cache::settings::Settings;
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
-use belay_metrics::Metrics;
-use belay_cache::settings::Settings;
 use belay_client::watch as watches;
+use belay_client::watch::WatchMetrics;
 use belay_client::watch::{Health, Sink};
+use belay_config::{Consolidation, ConsolidationMode};
 use belay_input::karpenter_metrics;
 use belay_plan::{Plan, PlanOptions, PoolSummary};
 use belay_planner::{next_change_time, plan, savings, summarize_pools};
-use crate::resource::ConsolidationPlan;
-use belay_config::{Consolidation, ConsolidationMode};
-use crate::resource::{NAME, Published};
 use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
@@ -49,10 +52,10 @@ use self::job::Job;
 use self::planner::{JobInput, wait_for_leadership};
 use self::truncate::MAX_PLAN_BYTES;
 
-pub(crate) use self::planner::Model;
+pub use self::planner::Model;
 pub use self::planner::Planner;
 pub use self::publish::Publisher;
-pub(crate) use self::truncate::MAX_MOVES_BYTES;
+pub use self::truncate::MAX_MOVES_BYTES;
 
 /// Retry delay after failing to compute or publish a plan. A few requests at this rate are a negligible load.
 const RETRY: Duration = Duration::from_secs(5);
@@ -82,7 +85,8 @@ pub struct Controller {
     /// The reloadable settings, which include the excluded namespaces.
     pub settings: Arc<ArcSwap<Settings>>,
     pub leadership: Arc<Leadership>,
-    pub metrics: Arc<Metrics>,
+    pub metrics: PlanMetrics,
+    pub watch_metrics: WatchMetrics,
     /// The nodes of the last published command. Empty while another replica is the leader.
     pub last_command_nodes: parking_lot::Mutex<Vec<String>>,
 }
@@ -130,7 +134,7 @@ impl Controller {
                 let plan_deleted = Arc::new(Notify::new());
                 let health = Health::new(
                     "ConsolidationPlan",
-                    self.metrics.watch_failing("ConsolidationPlan".into()),
+                    self.watch_metrics.failing("ConsolidationPlan".into()),
                 );
                 let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
                 let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
@@ -151,7 +155,7 @@ impl Controller {
 
     async fn run_as_leader(&self, plan_deleted: &Notify) {
         let mut changes = self.planner.changes();
-        let mut options = self.config.options();
+        let mut options = options::plan_options(&self.config);
         let mut previous: Option<PlanOutcome> = None;
 
         loop {
@@ -257,7 +261,7 @@ impl Controller {
         let reserved_bytes = if executes { MAX_MOVES_BYTES } else { 0 };
         let request = PlanRequest {
             options: PlanOptions {
-                namespace_exclusions: self.settings.load().namespace_exclusions.clone(),
+                namespace_exclusions: namespace_exclusions(&self.settings.load()),
                 ..options
             },
             busy_pods: self.busy_pods.clone(),

@@ -1,8 +1,8 @@
 //! Limits the length of the messages in the ConsolidationPlan.
 
+use crate::resource::Published;
 use belay_messages::Warning;
 use belay_plan::{Plan, Savings};
-use crate::resource::Published;
 
 /// A message can quote input of any length, such as a value in the instance types ConfigMap.
 const MAX_MESSAGE_BYTES: usize = 2048;

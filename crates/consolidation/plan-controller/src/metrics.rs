@@ -4,6 +4,7 @@
 //! one replacement node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use belay_metrics::{Metrics, Unlabelled, register};
+use belay_metrics::{Unlabelled, register};
 
 /// Maximum number of distinct `node_pool` values, assigned in order of first use. This is more than the largest
 /// clusters have at one time.
@@ -43,8 +44,9 @@ struct Search {
     search: &'static str,
 }
 
-#[derive(Debug)]
-pub(super) struct Plans {
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct PlanMetrics {
     computed: Counter,
     timestamp: Family<Unlabelled, Amount>,
     duration: Family<Unlabelled, Amount>,
@@ -55,11 +57,11 @@ pub(super) struct Plans {
     lanes: Family<Search, Gauge>,
     chosen: Family<Pool, Counter>,
     /// The pools that have their own label value.
-    pools: Mutex<BTreeSet<String>>,
+    pools: Arc<Mutex<BTreeSet<String>>>,
 }
 
-impl Plans {
-    pub(super) fn register(registry: &mut Registry) -> Self {
+impl PlanMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
         Self {
             computed: register(
                 registry,
@@ -115,7 +117,7 @@ impl Plans {
                 "Number of times the consolidation plan's best command changed to one that removes nodes from this \
                  pool",
             ),
-            pools: Mutex::default(),
+            pools: Arc::default(),
         }
     }
 
@@ -165,9 +167,10 @@ impl Plans {
         }
     }
 
-    /// Records a sample for the gauges of a published plan.
-    #[cfg(any(test, feature = "testing"))]
-    pub(super) fn count_everything(&self) {
+    /// Records samples for the metrics that are absent until they are used.
+    pub fn count_everything(&self) {
+        self.planned(Timestamp::UNIX_EPOCH, Duration::ZERO);
+        self.pools_chosen(&["general".to_owned()]);
         let summary = PoolSummary {
             nodes: [(belay_plan::NodeOutcome::Removed, <_>::default())].into(),
             ..PoolSummary::default()
@@ -187,45 +190,42 @@ fn search_progress(lane: &LaneReport) -> &'static str {
     }
 }
 
-impl Metrics {
+impl PlanMetrics {
     /// Records that a plan was computed: the time that it is for, and how long the search took.
     pub fn planned(&self, planned_for: Timestamp, elapsed: Duration) {
-        self.plans.computed.inc();
-        self.plans
-            .timestamp
+        self.computed.inc();
+        self.timestamp
             .get_or_create(&Unlabelled {})
             .set(planned_for.as_millisecond() as f64 / 1000.0);
-        self.plans
-            .duration
+        self.duration
             .get_or_create(&Unlabelled {})
             .set(elapsed.as_secs_f64());
     }
 
     /// Sets the gauges from the published plan.
     pub fn published(&self, plan: &Plan, target: &Target, pools: &BTreeMap<String, PoolSummary>) {
-        self.plans
-            .target_savings
+        self.target_savings
             .get_or_create(&Unlabelled {})
             .set(target.savings_per_hour().as_f64());
-        self.plans.set_pools(pools);
-        self.plans.set_lanes(&plan.lanes);
+        self.set_pools(pools);
+        self.set_lanes(&plan.lanes);
     }
 
     /// Counts a new best command that removes nodes from these pools.
     pub fn pools_chosen(&self, pools: &[String]) {
         for pool in pools {
-            let node_pool = self.plans.label(pool);
-            self.plans.chosen.get_or_create(&Pool { node_pool }).inc();
+            let node_pool = self.label(pool);
+            self.chosen.get_or_create(&Pool { node_pool }).inc();
         }
     }
 
     /// Clears the gauges that only the leader reports.
     pub fn clear_plan(&self) {
-        self.plans.clear_pools();
-        self.plans.target_savings.clear();
-        self.plans.lanes.clear();
-        self.plans.timestamp.clear();
-        self.plans.duration.clear();
+        self.clear_pools();
+        self.target_savings.clear();
+        self.lanes.clear();
+        self.timestamp.clear();
+        self.duration.clear();
     }
 }
 

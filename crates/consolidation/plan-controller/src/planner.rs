@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwapOption;
 use crate::objects::Entry;
+use arc_swap::ArcSwapOption;
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
 use belay_client::tasks::{Tasks, lower_thread_priority};
 use belay_client::watch::{Health, Watches};
+use belay_config::Consolidation;
 use belay_input::InputInfo;
 use belay_objects::{Kind, Object, Options, SettingStyle};
-use belay_config::Consolidation;
 use belay_scheduler::Builder;
 use jiff::Timestamp;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -62,10 +62,10 @@ pub(super) struct JobInput {
 }
 
 /// The objects and settings from which [`Builder::finish`] builds a model of the cluster.
-pub(crate) struct Model {
-    pub(crate) builder: Builder,
-    pub(crate) now: Timestamp,
-    pub(crate) options: Options,
+pub struct Model {
+    pub builder: Builder,
+    pub now: Timestamp,
+    pub options: Options,
 }
 
 /// The result of a planner job.
@@ -94,7 +94,7 @@ impl Planner {
     ///
     /// Returns `None` if the job could not start or finish, as when the cache is not synced or the job is cancelled.
     /// Returns a message instead of running the job if an object that could forbid a node's removal cannot be parsed.
-    pub(crate) async fn on_model<T: Send + 'static>(
+    pub async fn on_model<T: Send + 'static>(
         &self,
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(Model, &mut dyn FnMut() -> bool) -> T + Send + 'static,
@@ -201,7 +201,7 @@ impl Planner {
     }
 
     /// Like [`Planner::objects`], but returns all entries without parsing them.
-    pub(crate) fn entries(&self, kind: Kind) -> Vec<Entry> {
+    pub fn entries(&self, kind: Kind) -> Vec<Entry> {
         self.with_cache(|cache| cache.objects.of_kind(kind))
             .unwrap_or_default()
     }
@@ -250,7 +250,7 @@ impl Planner {
                 let stop_watches = stop.child_token();
                 let watches = Watches {
                     client: base_watches.client.clone(),
-                    metrics: Arc::clone(&base_watches.metrics),
+                    metrics: base_watches.metrics.clone(),
                     tasks: Tasks::new(stop_watches.clone()),
                     stop: stop_watches.clone(),
                 };

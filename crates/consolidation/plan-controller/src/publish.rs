@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::create::ensure;
-use belay_writes::Applier;
+use crate::resource::ConsolidationPlan;
+use crate::resource::{NAME, OBJECT, Published};
 use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
 use belay_holds::action::{Event, Reference};
 use belay_plan::KeptBy;
-use crate::resource::ConsolidationPlan;
-use crate::resource::{NAME, OBJECT, Published};
+use belay_writes::Applier;
 use k8s_openapi::Resource as _;
 use k8s_openapi::api::rbac::v1::ClusterRole;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;

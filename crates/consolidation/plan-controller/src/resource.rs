@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 use super::execution::{Execution, RefusedNodePool};
 
 /// The name of the singleton.
-pub const NAME: &str = "cluster";
+pub const NAME: &str = belay_kube_rules::names::CONSOLIDATION_PLAN;
 
 /// How error messages refer to the singleton.
 pub const OBJECT: &str = "ConsolidationPlan cluster";

@@ -6,9 +6,9 @@
 #[cfg(test)]
 mod tests;
 
+use crate::resource::{Published, Total};
 use belay_messages::WarningReason;
 use belay_plan::{HourlyPrice, KeptBy, Plan, Savings};
-use crate::resource::{Published, Total};
 use serde_json::{Map, Value};
 
 use super::messages;

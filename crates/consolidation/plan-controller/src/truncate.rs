@@ -2,8 +2,8 @@
 
 use std::io;
 
-use belay_plan::{CommandReport, LaneReport, Plan, Step};
 use crate::resource::{OmittedCounts, Published};
+use belay_plan::{CommandReport, LaneReport, Plan, Step};
 use serde::Serialize;
 use strum::IntoEnumIterator as _;
 
@@ -11,7 +11,7 @@ use strum::IntoEnumIterator as _;
 pub(super) const MAX_PLAN_BYTES: usize = 200 << 10;
 
 /// In `Execute` mode, this part of [`MAX_PLAN_BYTES`] is reserved for the moves of the running commands.
-pub(crate) const MAX_MOVES_BYTES: usize = 100 << 10;
+pub const MAX_MOVES_BYTES: usize = 100 << 10;
 
 /// Steps and the nodes of commands can take this many times the space of another list, because deletion costs follow
 /// them.

@@ -1,8 +1,5 @@
 //! The savings below which a step is not worth its evictions.
 
-use std::fmt;
-use std::str::FromStr;
-
 /// Smaller savings are printed as 0.
 const SMALLEST: f64 = 0.000_05;
 
@@ -38,39 +35,5 @@ impl MinSavings {
 impl Default for MinSavings {
     fn default() -> Self {
         Self::PerHour(0.0)
-    }
-}
-
-impl FromStr for MinSavings {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let parsed = match text.trim().strip_suffix('%') {
-            Some(percent) => parse_non_negative(percent)
-                .filter(|percent| *percent <= 100.0)
-                .map(Self::Percent),
-            None => parse_non_negative(text).map(Self::PerHour),
-        };
-
-        parsed.ok_or_else(|| {
-            format!(
-                "expected an amount per hour, such as 0.05, or a percentage up to 100, such as 5%, but got {text:?}"
-            )
-        })
-    }
-}
-
-/// Parses a finite number that is not negative.
-fn parse_non_negative(text: &str) -> Option<f64> {
-    let number: f64 = text.trim().parse().ok()?;
-    (number.is_finite() && number >= 0.0).then_some(number)
-}
-
-impl fmt::Display for MinSavings {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PerHour(amount) => write!(formatter, "{amount}"),
-            Self::Percent(percent) => write!(formatter, "{percent}%"),
-        }
     }
 }

@@ -23,7 +23,7 @@ const WRITE_REJECTED: &str = "WriteRejected";
 const NODE_REMOVAL_CANCELED: &str = "NodeRemovalCanceled";
 
 /// Returns the conditions to store in an EvictionHold's status. A condition that would be `False` is omitted.
-pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
+pub fn from_status(status: &HoldStatus) -> Vec<Condition> {
     let reason = status.reason.as_str();
     let message = status.message.as_str();
     let mut conditions = Vec::new();

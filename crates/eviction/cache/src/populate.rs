@@ -7,36 +7,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::second_cache::{SecondCache, TeeSink};
 use belay_busy_rules::{Rule, WaitFor};
+use belay_config::{Config, ConsolidationMode, RuleSelector};
 use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::hold::Rules;
 use belay_holds::lifecycle;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ScalerKind, WorkloadKind};
 use belay_kube_rules::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
-use belay_config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_resources::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::DynamicObject;
 use kube::core::{ApiResource, DeserializeGuard};
 use kube::runtime::watcher;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
+use crate::index::{
+    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
+    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
+    TerminationSink, TerminationSource,
+};
 use crate::project::autoscaler::scaled_object_kind;
-use belay_cost_controller::cache::{CostSink, DeletionCostCache, TeeSink};
-use crate::index::{AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink, NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink, TerminationSink, TerminationSource};
-use belay_client::clock::Clock;
-use crate::project::scale_down::CostExclusions;
 use crate::project::intern::Interner;
 use crate::project::node_claim::node_claim;
 use crate::project::{self, termination};
+use crate::rule_health::RuleHealth;
+use crate::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ServiceSubset,
+};
+use belay_client::clock::Clock;
 use belay_client::watch::discovery;
 use belay_client::watch::discovery::{Resources, WatchedKind};
-use crate::subset::{AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset, ServiceSubset};
 use belay_client::watch::{Health, Sink, Watches};
-use crate::rule_health::RuleHealth;
 
 /// The enabled capabilities, which determine the kinds that a server watches.
 pub struct WatchNeeds {
@@ -44,41 +48,35 @@ pub struct WatchNeeds {
     pub handovers: bool,
     /// Whether evictions are held, for handovers or for busy pods.
     pub holds: bool,
-    /// The deletion cost cache, if nodes are ranked.
-    pub costs: Option<DeletionCostCache>,
-    /// Pods that get no deletion cost from ranking.
-    pub exclusions: CostExclusions,
+    /// Whether nodes are ranked, so that busy rules are not the only writer of deletion costs.
+    pub costs_are_ranked: bool,
 }
 
 impl WatchNeeds {
     /// Determines from the configuration what needs to be watched.
-    pub fn from_config(
-        config: &Config,
-        costs: Option<DeletionCostCache>,
-        exclusions: CostExclusions,
-    ) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let busy = config.busy_hints.enabled;
+        let costs_are_ranked = config.deletion_cost.enabled;
         let plans = config.consolidation.mode != ConsolidationMode::Off;
-        let is_all_disabled = !busy && costs.is_none() && !plans;
+        let is_all_disabled = !busy && !costs_are_ranked && !plans;
 
         // With every capability disabled, the webhook must still respond and become ready.
         let handovers = config.eviction_hold.enabled || is_all_disabled;
         Self {
             handovers,
             holds: handovers || busy,
-            costs,
-            exclusions,
+            costs_are_ranked,
         }
     }
 }
 
-/// The health of the shared watches, grouped by the capability that needs them.
+/// The health of the shared watches, grouped by the cache that needs them.
 #[derive(Default)]
 pub struct WatchHealth {
     /// The watches that eviction decisions need. No decision is made until they have synced.
     pub holds: Vec<Health>,
-    /// The watches that deletion costs need. Other capabilities work without them.
-    pub costs: Vec<Health>,
+    /// The watches that the second cache needs.
+    pub second: Vec<Health>,
 }
 
 /// The name of the watch of EvictionHolds.
@@ -88,9 +86,9 @@ pub const HOLDS_WATCH: &str = "EvictionHolds";
 pub const REPLICA_SETS_WATCH: &str = "ReplicaSets";
 
 impl WatchHealth {
-    fn add(&mut self, health: Health, holds: bool, costs: bool) {
-        if costs {
-            self.costs.push(health.clone());
+    fn add(&mut self, health: Health, holds: bool, second: bool) {
+        if second {
+            self.second.push(health.clone());
         }
         if holds {
             self.holds.push(health);
@@ -98,43 +96,39 @@ impl WatchHealth {
     }
 }
 
-/// Starts the main watches for eviction decisions and deletion costs. If both need pods, nodes or workloads, they share
-/// those watches. [`watch_busy_inputs`] and [`watch_cost_inputs`] start further ones.
+/// Starts the main watches for eviction decisions, and shares those of pods, nodes and workloads with `second`.
+/// [`watch_busy_inputs`] starts further ones.
 pub fn start_watches(
     watches: &Watches,
     index: &Index,
     resources: &Resources,
     needs: &WatchNeeds,
+    second: Option<impl SecondCache>,
 ) -> WatchHealth {
     let handovers = needs.handovers;
     let holds = needs.holds;
-    let costs = needs.costs.is_some();
+    let has_second = second.is_some();
     let shared = SharedWatches {
         watches,
         index,
         needs,
+        second,
         interner: Arc::default(),
     };
     let mut health = WatchHealth::default();
 
-    if holds || costs {
-        health.add(shared.watch_pods(), holds, costs);
+    if holds || has_second {
+        health.add(shared.watch_pods(), holds, has_second);
         // Without handovers, busy rules do not wait for nodes. Until this watch has synced, they assume that every node
         // is being drained.
-        health.add(shared.watch_nodes(), handovers, costs);
+        health.add(shared.watch_nodes(), handovers, has_second);
     }
 
-    if handovers || costs {
-        health.add(shared.watch_replica_sets(), handovers, costs);
-        // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
-        // Deployment's newest ReplicaSet repeats its annotations, and pods with an unknown owner keep their cost.
+    if handovers || has_second {
+        health.add(shared.watch_replica_sets(), handovers, has_second);
+        // The second cache does not wait for Deployments, which custom RBAC may not grant. A Deployment's newest
+        // ReplicaSet repeats its annotations.
         health.add(shared.watch_deployments(), handovers, false);
-    }
-    if costs {
-        let project =
-            |set: &ReplicationControllerSubset| Some(belay_cost_controller::project::replication_controller(set));
-        let sink = CostSink(needs.costs.clone());
-        watch_all(watches, "ReplicationControllers", project, sink);
     }
 
     if holds {
@@ -152,70 +146,69 @@ pub fn start_watches(
     health
 }
 
-/// The inputs of the watches that feed both the index and the deletion cost cache. An object is projected only for the
-/// caches that need it.
-struct SharedWatches<'a> {
+/// The inputs of the watches that feed both the index and the second cache. An object is projected only for the caches
+/// that need it.
+struct SharedWatches<'a, C> {
     watches: &'a Watches,
     index: &'a Index,
     needs: &'a WatchNeeds,
+    second: Option<C>,
     interner: Arc<Interner>,
 }
 
-impl SharedWatches<'_> {
+impl<C: SecondCache> SharedWatches<'_, C> {
     fn watch_pods(&self) -> Health {
         let holds = self.needs.holds;
-        let costs = self.needs.costs.is_some();
-        let exclusions = self.needs.exclusions.clone();
+        let costs_are_ranked = self.needs.costs_are_ranked;
+        let second = self.second.clone();
         let interner = Arc::clone(&self.interner);
 
         let project = move |pod: &PodSubset| {
-            let mut view = holds.then(|| project::pod(pod, costs));
-            let mut cost_pod = costs.then(|| belay_cost_controller::project::pod(pod, &exclusions, Clock::wall()));
-            interner.pod(view.as_mut(), cost_pod.as_mut());
-            Some((view, cost_pod))
+            let mut view = holds.then(|| project::pod(pod, costs_are_ranked));
+            if let Some(view) = &mut view {
+                interner.pod(view);
+            }
+            let other = second
+                .as_ref()
+                .map(|cache| cache.pod(pod, view.as_ref(), &interner));
+            Some((view, other))
         };
         watch_all(self.watches, "pods", project, self.both_caches())
     }
 
     fn watch_nodes(&self) -> Health {
         let holds = self.needs.holds;
-        let costs = self.needs.costs.is_some();
+        let second = self.second.clone();
         let interner = Arc::clone(&self.interner);
 
         let project = move |node: &NodeSubset| {
-            let mut cost = costs.then(|| belay_cost_controller::project::node(node, Clock::wall()));
             let mut observed = holds.then(|| ObservedNode {
                 view: project::node(node),
                 at: Clock::wall(),
             });
-
             if let Some(observed) = &mut observed {
                 interner.node(&mut observed.view);
             }
-            if let Some(facts) = &mut cost {
-                interner.node_facts(facts);
-            }
-            Some((observed, cost))
+            let other = second.as_ref().map(|cache| cache.node(node, &interner));
+            Some((observed, other))
         };
         watch_all(self.watches, "nodes", project, self.both_caches())
     }
 
     fn watch_replica_sets(&self) -> Health {
         let handovers = self.needs.handovers;
-        let costs = self.needs.costs.is_some();
+        let second = self.second.clone();
         let interner = Arc::clone(&self.interner);
 
         let project = move |set: &ReplicaSetSubset| {
-            let mut cost = costs.then(|| belay_cost_controller::project::set(set));
             let mut view = handovers.then(|| project::replica_set(set));
-
             if let Some(view) = &mut view {
                 interner.replica_set(view);
             }
-            if let Some(known) = &mut cost {
-                interner.replica_set_uid(&mut known.set.uid);
-            }
-            Some((view, cost))
+            let other = second
+                .as_ref()
+                .map(|cache| cache.replica_set(set, &interner));
+            Some((view, other))
         };
         watch_all(
             self.watches,
@@ -227,26 +220,26 @@ impl SharedWatches<'_> {
 
     fn watch_deployments(&self) -> Health {
         let handovers = self.needs.handovers;
-        let costs = self.needs.costs.is_some();
+        let second = self.second.clone();
 
         let project = move |deployment: &DeploymentSubset| {
             let view = handovers.then(|| project::deployment(deployment));
-            let cost = costs.then(|| belay_cost_controller::project::deployment(deployment));
-            Some((view, cost))
+            let other = second.as_ref().map(|cache| cache.deployment(deployment));
+            Some((view, other))
         };
         watch_all(self.watches, "Deployments", project, self.both_caches())
     }
 
-    fn both_caches(&self) -> TeeSink<IndexSink, CostSink> {
+    fn both_caches(&self) -> TeeSink<IndexSink, C::Sink> {
         TeeSink(
             IndexSink(self.index.clone()),
-            CostSink(self.needs.costs.clone()),
+            self.second.as_ref().map(C::sink),
         )
     }
 }
 
 /// Watches all objects of a kind, in all namespaces.
-fn watch_all<K, V>(
+pub fn watch_all<K, V>(
     watches: &Watches,
     what: &'static str,
     project: impl Fn(&K) -> Option<V> + Send + Sync + 'static,
@@ -335,7 +328,7 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
         discovery::follow(
             watches,
             resources.clone(),
-            scaled_object(),
+            scaled_object_kind(),
             project::autoscaler::scaled_object,
             autoscaler_sink(ScalerKind::ScaledObject),
         ),
@@ -409,54 +402,6 @@ pub fn watch_evictions(watches: &Watches, index: &Index, resources: &Resources) 
 /// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
 pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
     discovery::track_served(watches, resources.clone(), evictions())
-}
-
-/// Watches the additional inputs of deletion costs: PodDisruptionBudgets, and Karpenter's resources if installed.
-pub fn watch_cost_inputs(
-    watches: &Watches,
-    resources: &Resources,
-    costs: &DeletionCostCache,
-) -> Vec<Health> {
-    let sink = || CostSink(Some(costs.clone()));
-    let budget = |budget: &PodDisruptionBudget| Some(belay_cost_controller::project::budget(budget, Clock::wall()));
-    let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
-
-    vec![
-        watch_all(watches, "PodDisruptionBudgets", budget, sink()),
-        discovery::follow(
-            watches,
-            resources.clone(),
-            kind("NodeClaim"),
-            belay_cost_controller::project::claim,
-            sink(),
-        ),
-        discovery::follow(
-            watches,
-            resources.clone(),
-            kind("NodePool"),
-            belay_cost_controller::project::pool,
-            sink(),
-        ),
-    ]
-}
-
-/// Watches the ConsolidationPlan that deletion costs follow. Every process that ranks nodes watches it, so that all
-/// compute the same ranks.
-pub fn watch_consolidation_plan(
-    watches: &Watches,
-    resources: &Resources,
-    costs: &DeletionCostCache,
-    config: Consolidation,
-) -> Health {
-    let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
-    let planned_nodes = move |plan: &DynamicObject| belay_cost_controller::project::plan(plan, &config);
-    discovery::follow(
-        watches,
-        resources.clone(),
-        kind,
-        planned_nodes,
-        CostSink(Some(costs.clone())),
-    )
 }
 
 /// Watches the inputs of busy rules: the full pods that each rule selects, and the objects that it reads.

@@ -12,6 +12,7 @@ pub mod node_claim;
 mod problem;
 pub mod removers;
 pub mod rollout;
+pub mod scale_down;
 pub mod selectors;
 mod shutdown;
 mod startup;
@@ -48,9 +49,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
-use belay_client::clock::Clock;
-use crate::subset::{ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset, selector};
+use crate::subset::{
+    ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
+    selector,
+};
 use crate::{held_pod, hold_conditions};
+use belay_client::clock::Clock;
 
 /// A PersistentVolumeClaim.
 #[derive(Clone, Debug)]
@@ -89,23 +93,23 @@ const MAX_QUOTE_BYTES: usize = 500;
 const DEFAULT_BOUND: IntOrPercent = IntOrPercent::Percent(25);
 
 /// Returns an owned copy of the string, or an empty string for `None`.
-pub(super) fn text<T: for<'a> From<&'a str>>(value: Option<&String>) -> T {
+pub fn text<T: for<'a> From<&'a str>>(value: Option<&String>) -> T {
     value.map(String::as_str).unwrap_or_default().into()
 }
 
-pub(super) fn label<T: for<'a> From<&'a str>>(meta: &ObjectMeta, key: &str) -> Option<T> {
+pub fn label<T: for<'a> From<&'a str>>(meta: &ObjectMeta, key: &str) -> Option<T> {
     meta.labels
         .as_ref()?
         .get(key)
         .map(|value| value.as_str().into())
 }
 
-pub(super) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+pub fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
     meta.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
 /// Returns the elements of a JSON array. Any other value has none.
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -147,7 +151,7 @@ fn message<'a>(conditions: &'a [PodCondition], type_: &str, status: &str) -> Opt
 }
 
 /// Converts a count of a workload to the type of the views.
-pub(super) fn count(value: Option<u32>, default: i32) -> i32 {
+pub fn count(value: Option<u32>, default: i32) -> i32 {
     value.map_or(default, |count| i32::try_from(count).unwrap_or(i32::MAX))
 }
 
@@ -172,7 +176,7 @@ pub(super) fn controlling_owner(meta: &ObjectMeta) -> Option<&OwnerReference> {
 }
 
 /// Returns the UID of the controlling owner, if it is of this kind.
-pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
+pub fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
     let owner = controlling_owner(meta)?;
     let has_expected_group = match kind {
         "ReplicationController" => owner.api_version == "v1",
@@ -182,10 +186,7 @@ pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: 
     (has_expected_group && owner.kind == kind).then(|| owner.uid.as_str().into())
 }
 
-pub(super) fn condition<'a>(
-    conditions: &'a [PodCondition],
-    type_: &str,
-) -> Option<&'a PodCondition> {
+pub fn condition<'a>(conditions: &'a [PodCondition], type_: &str) -> Option<&'a PodCondition> {
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
@@ -203,7 +204,7 @@ fn deletion_start(meta: &ObjectMeta) -> Option<Timestamp> {
 }
 
 /// Returns the node to which a pod is bound.
-fn node_name(pod: &PodSubset) -> Option<&str> {
+pub fn node_name(pod: &PodSubset) -> Option<&str> {
     pod.spec
         .node_name
         .as_deref()

@@ -9,7 +9,6 @@ use arc_swap::ArcSwap;
 use belay_holds::handover::HandoverRules;
 use belay_holds::hold::Rules;
 use belay_holds::node_removal::Signals;
-use belay_plan::NamespaceExclusions;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
@@ -29,8 +28,8 @@ pub struct Settings {
     pub pinned_pods_last: bool,
     /// The settings for eviction decisions.
     pub rules: Rules,
-    /// The namespaces whose pods keep their nodes in `Execute` mode.
-    pub namespace_exclusions: NamespaceExclusions,
+    /// The namespace that Belay runs in.
+    pub own_namespace: String,
     /// The cluster-wide default policy.
     pub default_policy: DefaultPolicy,
     /// The settings for the handover controller.
@@ -53,7 +52,7 @@ impl Settings {
             hold_enabled: config.eviction_hold.enabled,
             pinned_pods_last: config.eviction_hold.enabled && config.eviction_hold.pinned_pods_last,
             rules: config.rules(own_namespace),
-            namespace_exclusions: config.namespace_exclusions(own_namespace),
+            own_namespace: own_namespace.to_owned(),
             default_policy: config.default_policy(),
             handovers: HandoverRules {
                 history_ttl,

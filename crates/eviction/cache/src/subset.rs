@@ -130,7 +130,7 @@ pub(crate) struct NodeStatus {
 pub struct ReplicationControllerSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: WorkloadSpec<Template>,
+    pub spec: WorkloadSpec<Template>,
 }
 
 /// A ReplicaSet.
@@ -139,16 +139,16 @@ pub struct ReplicationControllerSubset {
 pub struct ReplicaSetSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: WorkloadSpec<Template>,
+    pub spec: WorkloadSpec<Template>,
     #[serde(default)]
     pub(crate) status: WorkloadStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(try_from = "Value")]
-pub(crate) struct Template {
-    pub(crate) metadata: TemplateMeta,
-    pub(crate) spec: HandoverSpec,
+pub struct Template {
+    pub metadata: TemplateMeta,
+    pub spec: HandoverSpec,
     /// See [`belay_holds::view::ReplicaSetView::template_fingerprint`]. Compared within one process only.
     pub(crate) release: u64,
 }
@@ -191,11 +191,11 @@ fn fingerprint(template: &Value, metadata: &TemplateMeta) -> u64 {
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct TemplateMeta {
+pub struct TemplateMeta {
     #[serde(default)]
     pub(crate) annotations: BTreeMap<String, String>,
     #[serde(default)]
-    pub(crate) labels: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
 }
 
 /// A Deployment.

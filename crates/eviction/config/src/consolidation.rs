@@ -10,13 +10,11 @@ use belay_kube_rules::IntOrPercent;
 use belay_kube_rules::names::{is_label_key, is_label_value};
 use belay_messages::wording::without_value;
 use belay_objects::{Options, Preferences};
-use belay_plan::{Coverage, MinSavings, PlanOptions, ZoneBudget};
-use belay_scheduler::scheduler::{Destinations, Isolation, Search};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Map, Value};
 
-use super::{Config, ConfigError, duration};
+use super::{Config, ConfigError, MinSavingsConfig, duration};
 
 /// The `consolidation` section.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -44,7 +42,7 @@ pub struct Consolidation {
     pub search: SearchConfig,
     /// Steps of the target and commands in `Execute` mode that save less are dropped.
     #[serde(deserialize_with = "min_savings")]
-    pub min_savings: MinSavings,
+    pub min_savings: MinSavingsConfig,
     /// Time limit for computing one plan.
     #[serde(deserialize_with = "duration")]
     pub deadline: Duration,
@@ -113,7 +111,7 @@ impl Default for Consolidation {
             isolation: IsolationConfig::default(),
             destinations: DestinationsConfig::default(),
             search: SearchConfig::default(),
-            min_savings: MinSavings::default(),
+            min_savings: MinSavingsConfig::PerHour(0.0),
             // Matches Karpenter's timeout for multi-node consolidation.
             deadline: Duration::from_mins(1),
             zone_budgets: Vec::new(),
@@ -168,17 +166,6 @@ pub enum CoverageConfig {
     Hybrid,
 }
 
-impl From<CoverageConfig> for Coverage {
-    fn from(coverage: CoverageConfig) -> Self {
-        match coverage {
-            CoverageConfig::Cluster => Self::Cluster,
-            CoverageConfig::NodePool => Self::NodePool,
-            CoverageConfig::NodePoolAz => Self::NodePoolAz,
-            CoverageConfig::Hybrid => Self::Hybrid,
-        }
-    }
-}
-
 /// Which pools and zones can provide a replacement node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
@@ -194,16 +181,6 @@ pub enum IsolationConfig {
     NodePoolAzStrict,
 }
 
-impl From<IsolationConfig> for Isolation {
-    fn from(isolation: IsolationConfig) -> Self {
-        match isolation {
-            IsolationConfig::None => Self::None,
-            IsolationConfig::NodePoolStrict => Self::NodePoolStrict,
-            IsolationConfig::NodePoolAzStrict => Self::NodePoolAzStrict,
-        }
-    }
-}
-
 /// Which existing nodes pods can move to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
@@ -215,15 +192,6 @@ pub enum DestinationsConfig {
     NodePool,
 }
 
-impl From<DestinationsConfig> for Destinations {
-    fn from(destinations: DestinationsConfig) -> Self {
-        match destinations {
-            DestinationsConfig::Cluster => Self::Cluster,
-            DestinationsConfig::NodePool => Self::NodePool,
-        }
-    }
-}
-
 /// How the planner searches for nodes to remove.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
@@ -233,15 +201,6 @@ pub enum SearchConfig {
     Full,
     /// Try only the sets that Karpenter tries.
     Prefixes,
-}
-
-impl From<SearchConfig> for Search {
-    fn from(search: SearchConfig) -> Self {
-        match search {
-            SearchConfig::Full => Self::Full,
-            SearchConfig::Prefixes => Self::Prefixes,
-        }
-    }
 }
 
 /// How the simulation treats the scheduling preferences of pods.
@@ -277,16 +236,6 @@ pub struct ZoneBudgetConfig {
     pub nodes: String,
 }
 
-impl ZoneBudgetConfig {
-    fn budget(&self) -> ZoneBudget {
-        ZoneBudget {
-            node_pool: self.node_pool.clone(),
-            zone: self.zone.clone(),
-            nodes: self.nodes.clone(),
-        }
-    }
-}
-
 fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::String(text) => Ok(text),
@@ -294,7 +243,9 @@ fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<S
     }
 }
 
-fn min_savings<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MinSavings, D::Error> {
+fn min_savings<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<MinSavingsConfig, D::Error> {
     let text = number_or_text(deserializer)?;
     text.parse().map_err(|_| {
         D::Error::custom(format!(
@@ -411,27 +362,6 @@ impl Consolidation {
             is_spot_to_spot_set: spot_to_spot.is_some(),
             group_label: options.group_label.or(group_label),
             ..options
-        }
-    }
-
-    /// Returns the options for the planner.
-    pub fn options(&self) -> PlanOptions {
-        PlanOptions {
-            coverage: self.coverage.into(),
-            isolation: self.isolation.into(),
-            destinations: self.destinations.into(),
-            search: self.search.into(),
-            min_savings: self.min_savings,
-            zone_budgets: self
-                .zone_budgets
-                .iter()
-                .map(ZoneBudgetConfig::budget)
-                .collect(),
-            execute_node_pools: match self.mode {
-                ConsolidationMode::Execute => self.execute_node_pools.clone(),
-                ConsolidationMode::Off | ConsolidationMode::Advise => Vec::new(),
-            },
-            ..PlanOptions::default()
         }
     }
 }

@@ -8,7 +8,6 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_cost_ranking::Options;
 use belay_holds::view::cost::MAX_RANKED_NODES;
 use jiff::SignedDuration;
 use serde::Deserialize;
@@ -79,19 +78,9 @@ impl DeletionCost {
         Ok(())
     }
 
-    /// Returns the options for ranking.
-    pub fn options(&self) -> Options {
-        let pools = self
-            .node_pools
-            .iter()
-            .map(|name| name.as_str().into())
-            .collect();
-        Options {
-            max_nodes: self.max_nodes,
-            pools: (!self.node_pools.is_empty()).then_some(pools),
-            span_zones: self.spread_zones,
-            settle: to_signed(self.settle_period),
-        }
+    /// Returns how long a change is treated as transient.
+    pub fn settle(&self) -> SignedDuration {
+        to_signed(self.settle_period)
     }
 
     /// Returns the length of the first pause after a conflict with another controller.

@@ -5,13 +5,13 @@ use std::time::Duration;
 use belay_holds::handover::HandoverRules;
 use belay_holds::policy::{self, OnFailure, Settings};
 use belay_holds::view::{DeploymentView, WorkloadKind};
+use belay_resources as api;
 use jiff::SignedDuration;
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
 use super::selector::StrictSelector;
 use super::{duration, to_signed};
-
 
 /// The minimum `abandonAfter`. A client can pause for minutes between its attempts, such as for the 3 minutes of Cluster
 /// Autoscaler's `--scale-down-delay-after-failure`. Its last request can be recorded up to 1 minute late

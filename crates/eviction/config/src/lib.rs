@@ -4,18 +4,19 @@
 //! when it changes, but changes outside `evictionHold` and `scope` need a restart. If the new file is invalid, the
 //! error is reported and the previous configuration remains in effect.
 
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 mod busy;
 mod certs;
 mod consolidation;
 mod costs;
 mod handover;
+mod min_savings;
 mod mistakes;
 mod node_removal;
 mod probe;
 mod schemas;
 mod selector;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod values;
 mod yaml;
 
@@ -32,15 +33,16 @@ pub use busy::{BusyHints, MemberRule, MemberRules, RuleSelector};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
     Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig,
-    PreferencesConfig, SearchConfig,
+    PreferencesConfig, SearchConfig, ZoneBudgetConfig,
 };
 pub use costs::DeletionCost;
-pub use belay_plan_controller::exclusions::parse_namespace_exclusions;
 pub use handover::{DefaultPolicy, DefaultPolicyConfig, MethodConfig, ScaleConfig};
+pub use min_savings::MinSavingsConfig;
 pub use mistakes::Mistake;
 pub use node_removal::NodeRemovalConfig;
 pub use probe::Probe;
 pub use schemas::Schemas;
+pub use values::merged_documents;
 
 /// A namespace whose pods are never held, because holding them could block the repair of a cluster.
 const ALWAYS_EXCLUDED: &str = "kube-system";

@@ -10,7 +10,6 @@ use std::collections::HashSet;
 use std::fmt;
 
 use belay_busy_rules::Rule;
-use belay_cost_ranking::pools;
 use belay_holds::view::GroupKind;
 use belay_kube_rules::names::{is_dns_label, is_dns_subdomain};
 

@@ -73,7 +73,7 @@ fn is_null(text: &str) -> bool {
 
 /// Merges the file's documents as Helm does. The last of a repeated key wins. Returns `None` if a document is neither a
 /// map nor empty.
-pub(super) fn merged_documents(text: &str) -> Result<Option<Map<String, Value>>, String> {
+pub fn merged_documents(text: &str) -> Result<Option<Map<String, Value>>, String> {
     let options = serde_saphyr::options! {
         duplicate_keys: DuplicateKeyPolicy::LastWins,
         // A checksum can look like a float that overflows.

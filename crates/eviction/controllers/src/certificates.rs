@@ -26,14 +26,14 @@ use webhook_certs::cert::Certificate;
 use webhook_certs::plan::WaitReason;
 use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, external, plan};
 
-use belay_writes::Applier;
-use belay_client::call::{ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
 use belay_cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
+use belay_client::call::{ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
-use belay_metrics::{Metrics, Role};
 use belay_client::watch::mounted;
 use belay_config::WebhookConfigurations;
+use belay_metrics::{Metrics, Role};
+use belay_writes::Applier;
 
 /// Reconcile interval when nothing changes. It matches the bound in `webhook_certs::plan`.
 const TICK: Duration = Duration::from_mins(1);

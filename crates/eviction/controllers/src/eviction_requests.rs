@@ -25,14 +25,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
-use belay_client::call::ApplyError;
 use belay_cache::index::{PodEvictions, PodKey};
-use belay_client::clock::Clock;
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;
-use belay_client::watch::{Health, settled};
 use belay_cache::rule_health::RuleHealth;
+use belay_client::call::ApplyError;
+use belay_client::clock::Clock;
+use belay_client::watch::{Health, settled};
 
 /// When to check again whether the cache shows a node's removal signal.
 const CACHE_RETRY: Duration = Duration::from_secs(1);

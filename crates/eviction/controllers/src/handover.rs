@@ -41,13 +41,13 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_writes::Superseded;
 use belay_cache::index::WorkloadKey;
-use belay_client::clock::Clock;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::subset::PodSubset;
 use belay_cache::{live, project};
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::clock::Clock;
+use belay_writes::Superseded;
 
 /// The controller for handovers.
 pub struct Controller {
@@ -241,7 +241,8 @@ impl Controller {
             return Some(decision);
         }
 
-        let is_outdated = belay_scheduler_input::karpenter_version::is_outdated(&self.shared.client).await;
+        let is_outdated =
+            belay_scheduler_input::karpenter_version::is_outdated(&self.shared.client).await;
         reads.is_karpenter_outdated = Some(is_outdated);
         self.decide(key, reads, now)
     }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use belay_cache::project::object_ref;
 use belay_client::call::{ApplyError, with_timeout};
 use belay_client::clock::Clock;
-use belay_cache::project::object_ref;
 use belay_holds::action::Action;
 use belay_holds::history;
 use belay_resources::EvictionHold;

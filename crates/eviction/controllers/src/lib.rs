@@ -10,7 +10,7 @@ pub mod policies;
 pub mod probe;
 pub mod queue;
 pub mod standby;
-mod uncached;
+pub mod uncached;
 pub mod unprotected;
 
 use std::pin::Pin;
@@ -20,12 +20,12 @@ use arc_swap::ArcSwap;
 use belay_holds::action::{Event, Reference};
 use kube::Client;
 
-use belay_writes::Applier;
 use belay_cache::index::{Dirty, Index};
-use belay_client::lease::Leadership;
-use belay_metrics::Metrics;
 use belay_cache::settings::Settings;
+use belay_client::lease::Leadership;
 use belay_client::watch::Health;
+use belay_metrics::Metrics;
+use belay_writes::Applier;
 
 /// A control loop, which runs when it is polled. An `async fn` would be compiled in the crate that polls it, without
 /// this crate's optimization for size.
@@ -52,12 +52,12 @@ pub struct Shared {
 impl Shared {
     /// Returns whether the controller has permission to write the namespace's pods and workloads. In other namespaces, the
     /// cleanup Job removes Belay's records.
-    fn is_in_scope(&self, namespace: &str) -> bool {
+    pub fn is_in_scope(&self, namespace: &str) -> bool {
         belay_holds::hold::is_in_scope(&self.settings.load().rules.scope, namespace)
     }
 
     /// Returns whether the configuration or the namespace's label excludes the namespace from holds and hints.
-    fn excludes(&self, namespace: &str) -> bool {
+    pub fn excludes(&self, namespace: &str) -> bool {
         self.settings.load().rules.excludes(namespace) || self.index.ignores(namespace)
     }
 }

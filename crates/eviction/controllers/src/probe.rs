@@ -19,11 +19,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::OwnPod;
-use belay_writes::Applier;
+use belay_cache::live::probe::{ProbeOutcome, Prober};
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
-use belay_cache::live::probe::{ProbeOutcome, Prober};
 use belay_metrics::Metrics;
+use belay_writes::Applier;
 
 /// Maximum interval after an unsuccessful probe, so that the start and end of an outage are detected quickly.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -18,12 +18,12 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use belay_client::call::ApplyError;
-use belay_writes::Superseded;
 use belay_cache::index::PodKey;
+use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
 use belay_client::watch::{Health, synced};
+use belay_writes::Superseded;
 
 /// Maximum number of concurrent reconciles. They mostly wait for the API server, and the token bucket limits the rate.
 const CONCURRENCY: usize = 16;

@@ -11,19 +11,19 @@ use kube::{Api, Client};
 use belay_client::call::with_timeout;
 
 /// A held pod that is not in the cache.
-pub(crate) struct UncachedPod {
+pub struct UncachedPod {
     namespace: String,
     name: String,
     uid: String,
 }
 
 /// Returns whether the webhook still denies evictions because of this hold.
-pub(crate) fn is_in_effect(hold: &HoldView, now: Timestamp) -> bool {
+pub fn is_in_effect(hold: &HoldView, now: Timestamp) -> bool {
     !hold.status.phase.is_released() && now < hold.spec.deadline
 }
 
 impl UncachedPod {
-    pub(crate) fn of(hold: &HoldView) -> Self {
+    pub fn of(hold: &HoldView) -> Self {
         Self {
             namespace: hold.namespace.clone(),
             name: hold.spec.victim_name.clone(),
@@ -60,7 +60,7 @@ impl UncachedPod {
 }
 
 /// Returns whether the API server confirms that all of these pods are terminating, finished or gone.
-pub(crate) async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
+pub async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
     for pod in pods {
         if !pod.is_gone(client).await {
             return false;

@@ -6,14 +6,14 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_client::call::{belay_patch_params, with_custom_timeout, with_timeout};
-use belay_writes::{describe_pod, request_eviction};
-use belay_client::connection::nodes;
 use belay_client::call::read;
+use belay_client::call::{belay_patch_params, with_custom_timeout, with_timeout};
+use belay_client::connection::nodes;
 use belay_client::paging::read_pages;
 use belay_forecast::WorkloadId;
 use belay_holds::view::ObjectRef;
 use belay_objects::PersistentVolumeClaim;
+use belay_writes::{describe_pod, request_eviction};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::coordination::v1::Lease;

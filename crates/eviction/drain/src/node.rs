@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use belay_client::call::FIELD_MANAGER;
-use belay_scheduler_input::node_fit::NodeProfile;
 pub(crate) use belay_kube_rules::labels::EXCLUDED_BY_DRAIN;
 use belay_kube_rules::labels::{
     ARCHITECTURE, EXCLUDE_FROM_LOAD_BALANCERS, OS, control_plane_members,
 };
 use belay_kube_rules::taints::{BY_CONDITION, NOT_READY, REMOVING, UNREACHABLE, UNSCHEDULABLE};
 use belay_objects::{Condition, Meta, NodeSpec, Resources};
+use belay_scheduler_input::node_fit::NodeProfile;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;

@@ -1,12 +1,12 @@
 //! Performs one request of the state machine. It makes no decision, and repeats nothing.
 
-use belay_writes::{describe_pod, try_held_pod, update_held_pod};
-use belay_client::call::with_timeout;
 use belay_cache::held_pod;
+use belay_client::call::with_timeout;
 use belay_forecast_input::drain_plan::DrainQuery;
+use belay_input::Cluster;
 use belay_scheduler_input::Progress;
 use belay_scheduler_input::node_fit;
-use belay_input::Cluster;
+use belay_writes::{describe_pod, try_held_pod, update_held_pod};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;

@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use belay_scheduler_input::live::add_karpenter_metrics;
 use belay_client::watch::discovery::Documents;
 use belay_forecast_input::drain_plan::{self, DrainPlan, DrainQuery};
 use belay_forecast_input::forecast::busy;
 use belay_forecast_input::forecast::installation::Installation;
-use belay_scheduler_input::{Kinds, Progress, read_with_progress};
 use belay_input::Cluster;
 use belay_objects::{Kind, RelatedKind};
+use belay_scheduler_input::live::add_karpenter_metrics;
+use belay_scheduler_input::{Kinds, Progress, read_with_progress};
 use kube::Client;
 
 use crate::options::Options;

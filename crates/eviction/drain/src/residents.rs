@@ -6,10 +6,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::WorkloadId;
-use belay_scheduler_input::node_fit::NodeProfile;
 use belay_kube_rules::eviction::Controller;
 use belay_kube_rules::taints::tolerates;
 use belay_objects::{LabelSelector, NodeTerm, PodSpec, Taint};
+use belay_scheduler_input::node_fit::NodeProfile;
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;

@@ -1,12 +1,12 @@
 //! Watches the pods and workloads, and passes their changes to the state machine.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use belay_client::call::read;
 use belay_cache::project;
+use belay_client::call::read;
 use belay_client::tasks::Tasks;
 use belay_client::watch;
+use belay_client::watch::WatchMetrics;
 use belay_client::watch::{Health, Sink};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod as FullPod;
@@ -35,7 +35,7 @@ impl Watches {
         let watches = watch::Watches {
             client: client.clone(),
             tasks: Tasks::new(stop.clone()),
-            metrics: Arc::default(),
+            metrics: WatchMetrics::default(),
             stop: stop.clone(),
         };
 

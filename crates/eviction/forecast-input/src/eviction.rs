@@ -13,7 +13,7 @@ use jiff::Timestamp;
 /// Returns the outcome of a drain's eviction request at `now`, without the webhook's checks for a pinned pod and for a
 /// stale cache. `evictor` is the client's user name, or empty if it is unknown. Without `busy`, no busy rule is evaluated.
 /// Without `index`, no policy is evaluated.
-pub(crate) fn predict(
+pub fn predict(
     namespace: &str,
     name: &str,
     evictor: &str,

@@ -28,7 +28,7 @@ mod terminations;
 #[cfg(test)]
 mod tests;
 mod virtual_machines;
-pub(crate) mod warnings;
+pub mod warnings;
 mod webhooks;
 mod workloads;
 
@@ -62,8 +62,8 @@ use self::startups::Startups;
 use self::terminations::Terminations;
 use self::webhooks::Webhooks;
 use self::workloads::{TrackedWorkload, Workloads};
-use belay_scheduler_input::{Input, add_warnings};
 use crate::pre_pull_pod::is_pre_pull;
+use belay_scheduler_input::{Input, add_warnings};
 
 /// A cluster that is ready for a forecast.
 pub struct ForecastInput {

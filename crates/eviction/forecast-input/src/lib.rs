@@ -4,8 +4,8 @@
 //! the objects with the decisions of `belay_holds` and with the simulation. Nothing here writes to a cluster.
 
 pub mod drain_plan;
-mod eviction;
+pub mod eviction;
 pub mod forecast;
 pub mod forecaster;
 pub mod pre_pull_pod;
-mod related;
+pub mod related;

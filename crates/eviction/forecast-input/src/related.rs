@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use belay_busy_rules::{BusyPod, Related, Rule};
-use belay_client::paging::list_paged;
 use belay_cache::project;
+use belay_client::paging::list_paged;
 use belay_client::watch::discovery::look_up;
 use kube::Client;
 
@@ -14,7 +14,7 @@ pub(crate) type RelatedLists = BTreeMap<Box<str>, Arc<Related>>;
 
 /// Returns the rule's related objects for each namespace of `pods`, without repeating a list request. The result is
 /// empty if the rule reads no related objects, or their kind is not served.
-pub(crate) async fn list_related(
+pub async fn list_related(
     client: &Client,
     rule: &Rule,
     pods: &[BusyPod],

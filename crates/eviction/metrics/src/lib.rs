@@ -8,22 +8,19 @@ mod initial_series;
 mod probe;
 mod unprotected;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
+use belay_client::watch::WatchMetrics;
 use certificates::Certificates;
 pub use certificates::Role;
-use belay_execute_controller::metrics::Commands;
-use belay_cost_controller::metrics::Costs;
-use belay_plan_controller::metrics::Plans;
 use probe::Probe;
 use unprotected::Unprotected;
 
@@ -39,8 +36,8 @@ struct OutcomeLabel {
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ResultLabel {
-    result: &'static str,
+pub struct ResultLabel {
+    pub result: &'static str,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -68,7 +65,7 @@ struct PhaseLabel {
 
 /// The empty label set. A gauge in a family with this set is absent until it is set, and after it is cleared.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Unlabelled {}
+pub struct Unlabelled {}
 
 /// All metrics and their registry.
 #[derive(Debug)]
@@ -86,31 +83,12 @@ pub struct Metrics {
     overdue_detached_pods: Gauge,
     last_pods_waiting: Gauge,
     leader: Gauge,
-    watch_failing: Family<KindLabel, Gauge>,
+    pub watches: WatchMetrics,
     busy: Busy,
     responders: Counter,
     requests: Family<ResultLabel, Counter>,
-    costs: Costs,
     certificates: Certificates,
-    commands: Commands,
     probe: Probe,
-    plans: Plans,
-}
-
-/// The label that identifies a watch.
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct KindLabel {
-    kind: Kind,
-}
-
-/// The name of a watched kind. It is not static, because busy rules specify kinds at run time.
-#[derive(Clone, Debug, Hash, PartialEq, Eq)]
-struct Kind(Arc<str>);
-
-impl EncodeLabelValue for Kind {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
-        (&*self.0).encode(encoder)
-    }
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -137,7 +115,7 @@ fn register_review_durations(registry: &mut Registry) -> ReviewDurations {
 }
 
 /// Registers a metric, and returns a handle to it.
-fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+pub fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
     metric
@@ -258,12 +236,7 @@ impl Default for Metrics {
                 "leader",
                 "1 if this controller replica is the leader, otherwise 0",
             ),
-            watch_failing: register(
-                &mut registry,
-                "watch_failing",
-                "1 if the watch for this kind is failing, otherwise 0. Common causes are a missing permission or an \
-                 unavailable API server. While a watch fails, Belay decides from cached data that may be stale",
-            ),
+            watches: WatchMetrics::register(&mut registry),
             busy: Busy::register(&mut registry),
             responders: register(
                 &mut registry,
@@ -276,11 +249,8 @@ impl Default for Metrics {
                 "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed \
                  (Belay passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
             ),
-            costs: Costs::register(&mut registry),
             unprotected: Unprotected::register(&mut registry),
-            commands: Commands::register(&mut registry),
             probe: Probe::register(&mut registry),
-            plans: Plans::register(&mut registry),
             certificates: Certificates::register(&mut registry),
             registry: Mutex::new(registry),
         };
@@ -360,12 +330,6 @@ impl Metrics {
             .set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Returns the gauge that is 1 while the watch for this kind is failing.
-    pub fn watch_failing(&self, kind: Arc<str>) -> Gauge {
-        self.watch_failing
-            .get_or_create_owned(&KindLabel { kind: Kind(kind) })
-    }
-
     /// Adds `change` to the number of a rule's pods in this state.
     pub fn adjust_busy_pods(&self, rule: &str, state: &'static str, change: i64) {
         let labels = BusyLabel {
@@ -424,7 +388,6 @@ impl Metrics {
     }
 
     /// Records samples for the metrics that are absent until they are used, so that every metric appears in the output.
-    #[cfg(any(test, feature = "testing"))]
     pub fn count_everything(&self) {
         let epoch = jiff::Timestamp::UNIX_EPOCH;
 
@@ -435,7 +398,7 @@ impl Metrics {
         self.handover_ended("HandedOver");
         self.set_unprotected_policies([("MoreThanOneReplica".to_owned(), 1)].into());
         self.set_holds(&[("Active", 1)], Some(1.0));
-        self.watch_failing("pods".into());
+        self.watches.failing("pods".into());
 
         self.adjust_busy_pods("arc-runner", "Busy", 1);
         self.foreign_hints(
@@ -446,11 +409,6 @@ impl Metrics {
         self.busy_hold_ended("JobEnded");
         self.responded("Held");
 
-        self.cost_nodes(&[("Normal", 1)]);
-        self.cost_write("Ok");
-        self.cost_ranking(0.001, 1, 0);
-        self.set_costs_paused(1, 0);
-
         let validity = webhook_certs::cert::Validity {
             not_before: epoch,
             not_after: epoch,
@@ -459,13 +417,5 @@ impl Metrics {
         self.rotation_step(Some("Publish"));
         self.certificate_step_failed("Damaged");
         self.probed("Reached", Some(true), epoch);
-
-        self.command_started("general", false);
-        self.planned(epoch, std::time::Duration::ZERO);
-        self.pools_chosen(&["general".to_owned()]);
-        self.plans.count_everything();
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -14,7 +14,6 @@ pub mod eviction_hold;
 #[allow(clippy::duplicated_attributes, unreachable_pub, reason = "as above")]
 pub mod handover_policy;
 
-pub use belay_plan_controller::resource::{ConsolidationPlan, ConsolidationPlanStatus};
 pub use eviction_hold::{
     EvictionHold, EvictionHoldSpec, EvictionHoldStatus, HoldOutcome, HoldPhase, HoldReason,
     HoldTrigger, Victim, Workload,
@@ -23,21 +22,3 @@ pub use handover_policy::{
     HandoverMode, HandoverPolicy, HandoverPolicySpec, HandoverPolicyStatus, LastHandover,
     OnBlocked, OnFailure, TargetKind, TargetRef, Trigger,
 };
-
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::CustomResourceExt;
-
-/// Returns all CRDs in the order in which they are printed and installed.
-pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![
-        ConsolidationPlan::crd(),
-        EvictionHold::crd(),
-        HandoverPolicy::crd(),
-    ]
-}
-
-/// Renders a CRD as the YAML that the chart contains.
-pub fn crd_yaml(crd: &CustomResourceDefinition) -> Result<String, serde_saphyr::ser::Error> {
-    serde_saphyr::to_string(crd)
-}
-

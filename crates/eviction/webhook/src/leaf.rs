@@ -15,9 +15,9 @@ use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, MountedReplica, Rep
 
 use belay_cache::trust::Trust;
 use belay_client::clock::Clock;
-use belay_metrics::{Metrics, Role};
 use belay_client::tasks::Tasks;
 use belay_client::watch::mounted;
+use belay_metrics::{Metrics, Role};
 
 /// How often to check the wall clock. Timers stop while a machine is suspended, but certificates still expire.
 const TICK: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@
 //! Every review that can be parsed gets HTTP 200 with a valid response, even after an internal failure. On any other
 //! response the API server applies `failurePolicy`, and many eviction clients give up on the resulting error.
 
+pub mod binding;
 pub mod canary;
 pub mod eviction;
 pub mod leaf;
@@ -13,10 +14,13 @@ pub mod pods;
 pub mod recorder;
 pub mod review;
 mod stale_cache;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod unseen_policy;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -32,37 +36,30 @@ use belay_holds::lifecycle;
 pub use belay_holds::probe::{CANARY_PATH, EVICTION_PATH};
 use belay_holds::view::GroupKind;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
 use belay_cache::index::Index;
-use belay_client::clock::Clock;
 use belay_cache::live::pods::LiveReader;
-use belay_metrics::Metrics;
-use belay_cache::settings::Settings;
-use belay_client::tasks::without_blocking;
-use belay_client::watch::discovery::Resources;
-use belay_client::watch::Health;
 use belay_cache::rule_health::RuleHealth;
+use belay_cache::settings::Settings;
+use belay_client::clock::Clock;
+use belay_client::tasks::without_blocking;
+use belay_client::watch::Health;
+use belay_client::watch::discovery::Resources;
 use belay_config::RuleSelector;
-use belay_cost_controller::bindings::BindingState;
+use belay_metrics::Metrics;
 use memory::PodMemory;
 use recorder::Recorder;
 use review::{AdmissionResponse, Request, Review};
-use belay_execute_controller::steering::SteeringState;
-use strum::IntoEnumIterator as _;
 
-/// The path for creations of pods that busy rules select.
-pub const BUSY_PATH: &str = "/mutate/busy";
 /// The path for the standby entries, which hold an eviction if the replica behind the first entry has failed.
 pub const STANDBY_PATH: &str = "/validate/eviction/standby";
-/// The path for pod bindings.
-pub const BINDINGS_PATH: &str = "/mutate/bindings";
-/// The path for pod bindings while a consolidation command steers pods.
-pub const STEERING_PATH: &str = "/validate/steering";
 /// The path for creations of Deployment pods.
 pub const PODS_PATH: &str = "/mutate/pods";
 
@@ -98,10 +95,6 @@ pub struct Handlers {
     pub paces: PodMemory<belay_holds::evictors::pace::Pace>,
     /// The selectors of each busy rule.
     pub rule_selectors: Arc<Vec<RuleSelector>>,
-    /// State for setting deletion costs at bind time. `None` if deletion costs are disabled.
-    pub bindings: Option<BindingState>,
-    /// State for steering pods to their planned nodes. `None` if steering is disabled.
-    pub steering: Option<SteeringState>,
     /// Reads objects directly from the API server. `None` if there is no API server.
     pub live: Option<LiveReader>,
     /// The kinds that the API server serves.
@@ -115,7 +108,7 @@ pub struct Handlers {
 
 impl Handlers {
     /// Creates handlers that use only `index`. They have empty in-memory state, no watches to wait for and no API
-    /// server, and deletion costs and steering are disabled.
+    /// server.
     pub fn new(
         index: Index,
         settings: Arc<ArcSwap<Settings>>,
@@ -133,8 +126,6 @@ impl Handlers {
             pinned_pods: PodMemory::default(),
             paces: PodMemory::default(),
             rule_selectors: Arc::default(),
-            bindings: None,
-            steering: None,
             live: None,
             resources: Resources::default(),
             recorder,
@@ -163,62 +154,120 @@ impl Handlers {
         self.resources.has(&EVICTION)
     }
 
+    /// Returns the index of the first busy rule that selects the pod. No rule selects a pod in an excluded namespace.
+    pub fn matching_rule(&self, pod: &ObjectMeta) -> Option<usize> {
+        let namespace = pod.namespace.as_ref()?;
+        if self.settings.load().rules.excludes(namespace) {
+            return None;
+        }
+
+        let no_labels = BTreeMap::new();
+        let labels = pod.labels.as_ref().unwrap_or(&no_labels);
+        self.rule_selectors
+            .iter()
+            .position(|selector| selector.matches(namespace, labels))
+    }
+
     /// Returns whether the caches of the pods that busy rules select have synced.
     pub fn are_governed_pods_synced(&self) -> bool {
         self.is_synced() && self.rule_health.are_governed_pods_synced()
     }
 }
 
-#[derive(Clone, Copy, strum::EnumIter)]
+/// The handler of an endpoint that belongs to another capability.
+pub trait Handler: Send + Sync {
+    fn path(&self) -> &'static str;
+
+    fn answer<'a>(
+        &'a self,
+        handlers: &'a Handlers,
+        request: &'a Request<'_>,
+    ) -> BoxFuture<'a, AdmissionResponse>;
+
+    /// Returns whether the handler evaluates the expressions of busy rules, which can occupy a thread for milliseconds.
+    fn evaluates_rules(&self) -> bool {
+        false
+    }
+}
+
+/// The endpoint of a disabled capability, which allows every request. The API server still calls it while an upgrade
+/// enables or disables that capability.
+pub struct Disabled(pub &'static str);
+
+impl Handler for Disabled {
+    fn path(&self) -> &'static str {
+        self.0
+    }
+
+    fn answer<'a>(
+        &'a self,
+        _: &'a Handlers,
+        _: &'a Request<'_>,
+    ) -> BoxFuture<'a, AdmissionResponse> {
+        Box::pin(async { AdmissionResponse::default() })
+    }
+}
+
 enum Endpoint {
     Eviction,
     Standby,
     Canary,
     Pods,
-    Busy,
-    Bindings,
-    Steering,
+    Other(Arc<dyn Handler>),
 }
 
 impl Endpoint {
-    fn path(self) -> &'static str {
+    fn path(&self) -> &'static str {
         match self {
             Self::Eviction => EVICTION_PATH,
             Self::Standby => STANDBY_PATH,
             Self::Canary => CANARY_PATH,
             Self::Pods => PODS_PATH,
-            Self::Busy => BUSY_PATH,
-            Self::Bindings => BINDINGS_PATH,
-            Self::Steering => STEERING_PATH,
+            Self::Other(handler) => handler.path(),
         }
     }
 
-    async fn answer(self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+    fn evaluates_rules(&self) -> bool {
+        match self {
+            Self::Eviction | Self::Standby => true,
+            Self::Canary | Self::Pods => false,
+            Self::Other(handler) => handler.evaluates_rules(),
+        }
+    }
+
+    async fn answer(&self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
         match self {
             Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
             Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
             Self::Canary => canary::answer(handlers, request),
             // `respond` handles every pod that it can parse with the review. Any other object is allowed unchanged.
             Self::Pods => AdmissionResponse::default(),
-            Self::Busy => belay_busy_hints::handler::answer(handlers, request),
-            Self::Bindings => belay_cost_controller::bindings::answer(handlers, request).await,
-            Self::Steering => belay_execute_controller::steering::answer(handlers, request).await,
+            Self::Other(handler) => handler.answer(handlers, request).await,
         }
     }
 }
 
-/// Builds the router for all endpoints.
-pub fn router(handlers: Arc<Handlers>) -> Router {
-    Endpoint::iter().fold(Router::new(), move |router, endpoint| {
-        router.route(endpoint.path(), post_handler(&handlers, endpoint))
+/// Builds the router for the endpoints of this crate, and for the `others`.
+pub fn router(handlers: &Arc<Handlers>, others: Vec<Arc<dyn Handler>>) -> Router {
+    let own = [
+        Endpoint::Eviction,
+        Endpoint::Standby,
+        Endpoint::Canary,
+        Endpoint::Pods,
+    ];
+    let endpoints = own
+        .into_iter()
+        .chain(others.into_iter().map(Endpoint::Other));
+    endpoints.fold(Router::new(), |router, endpoint| {
+        router.route(endpoint.path(), post_handler(handlers, endpoint))
     })
 }
 
 fn post_handler(handlers: &Arc<Handlers>, endpoint: Endpoint) -> MethodRouter {
     let route = Arc::new(Route {
         handlers: Arc::clone(handlers),
-        endpoint,
         latency: handlers.metrics.review_seconds(endpoint.path()),
+        endpoint,
     });
     post(async move |IsJson(is_json): IsJson, body: Bytes| route.handle(is_json, &body).await)
 }
@@ -247,12 +296,9 @@ impl Route {
     }
 
     /// Returns whether the request may occupy a thread for milliseconds, because its body is large or busy rule expressions
-    /// must be evaluated. The bindings handler covers its own slow steps, because it mostly waits for the API server.
+    /// must be evaluated. A handler that mostly waits for the API server covers its own slow steps.
     fn may_take_long(&self, body: &[u8]) -> bool {
-        let evaluates_rules = matches!(
-            self.endpoint,
-            Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy
-        );
+        let evaluates_rules = self.endpoint.evaluates_rules();
         body.len() > LARGE_BODY || (evaluates_rules && !self.handlers.index.rules().is_empty())
     }
 

@@ -10,6 +10,7 @@ use belay_cache::live::pinned::{Placement, ReadError};
 use belay_cache::live::pods::LiveReader;
 use belay_cache::settings::Settings;
 use belay_holds::answer::Held;
+use belay_holds::eviction::busy::Step;
 use belay_holds::eviction::{self, BusyRuleResult};
 use belay_holds::hold;
 use belay_holds::node_removal::NodeRemoval;
@@ -367,7 +368,7 @@ fn predict_by_rule(
     request: &hold::Request<'_>,
     facts: &busy_eviction::Facts<'_>,
     now: Moment,
-) -> busy_eviction::Step {
+) -> Step {
     let uid = &facts.state_inputs.pod.uid;
     let memory = handlers.busy_victims.lock().get(uid);
 

@@ -14,6 +14,7 @@ use belay_holds::node_affinity::{self, AffinityPatch};
 use belay_holds::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -252,13 +253,28 @@ fn encode_with_affinity(
 }
 
 /// Serializes the operations as a JSON Patch.
-pub(super) fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
+pub fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
     let operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
     serde_json::to_vec(&operations).ok()
 }
 
+/// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
+/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
+const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
+
+/// Returns whether Belay can add its annotations without exceeding the API server's size limit.
+pub fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
+    let existing_bytes: usize = meta
+        .annotations
+        .iter()
+        .flatten()
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
+    existing_bytes <= MAX_EXISTING_ANNOTATION_BYTES
+}
+
 /// Returns an operation that adds `value` at the path `keys` under `metadata`.
-pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
+pub fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
     AddOperation {
         path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()),
         value,

@@ -14,11 +14,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use belay_config::DefaultPolicy;
 use belay_holds::hold::Facts;
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, hold_name};
 use belay_kube_rules::Moment;
-use belay_config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use parking_lot::Mutex;
@@ -26,13 +26,13 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::memory::{Aged, PodMemory};
-use belay_client::call::{ApplyError, with_custom_timeout};
-use belay_writes::holds;
 use belay_cache::index::{Index, PodKey};
+use belay_client::call::{ApplyError, with_custom_timeout};
 use belay_client::clock::Clock;
-use belay_metrics::Metrics;
 use belay_client::rate::TokenBucket;
 use belay_client::tasks::Tasks;
+use belay_metrics::Metrics;
+use belay_writes::holds;
 
 /// Maximum number of queued writes. At 100 writes per second this is 10 s of work, which is longer than an eviction
 /// client's retry interval. Further entries would be stale.
@@ -72,7 +72,7 @@ pub struct Recorder {
 
 /// A queued write.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Entry {
+pub struct Entry {
     pub(super) namespace: String,
     pub(super) operation: Operation,
 }

@@ -112,7 +112,7 @@ impl<'a, O: Deserialize<'a>> Review<'a, O> {
 
 impl<'a> Request<'a> {
     /// Parses the request's object. Returns `None` if it is missing or malformed.
-    pub(super) fn parse_object<T: Deserialize<'a>>(&self) -> Option<T> {
+    pub fn parse_object<T: Deserialize<'a>>(&self) -> Option<T> {
         let object = self.object?;
         serde_json::from_str(object.get()).ok()
     }
@@ -120,7 +120,7 @@ impl<'a> Request<'a> {
 
 impl<O> Request<'_, O> {
     /// Returns whether the request URL specifies a dry run.
-    pub(super) fn is_dry_run(&self) -> bool {
+    pub fn is_dry_run(&self) -> bool {
         self.dry_run == Some(true)
     }
 

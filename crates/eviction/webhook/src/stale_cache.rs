@@ -1,8 +1,11 @@
 //! Rechecks a pod against the API server if a stale cache could wrongly allow its eviction.
 
 use belay_busy_rules::{OnBusy, is_exempt};
+use belay_client::connection::RECONNECTED_WITHIN;
 use belay_holds::answer::{Allowed, Answer as Decided, Held};
 use belay_holds::hold;
+use belay_holds::hold::UNRECORDED_GRACE;
+use belay_holds::hold::stale_cache::STALE_CACHE_GRACE;
 use belay_holds::hold::stale_cache::{self, PodProtection};
 use belay_holds::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_holds::view::{PodView, Strategy};
@@ -10,15 +13,18 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::Handlers;
-use belay_busy_hints::handler::matching_rule;
 use super::memory::StaleSince;
-use belay_cache::index::{WorkloadKey, derive_workload_name};
 use belay_cache::held_pod;
+use belay_cache::index::{WorkloadKey, derive_workload_name};
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;
 use belay_cache::populate::HOLDS_WATCH;
 use belay_cache::project;
 use belay_cache::settings::Settings;
+
+// Holds that wait for the cache must outlast the recovery.
+const _: () = assert!(RECONNECTED_WITHIN.as_secs() < STALE_CACHE_GRACE.as_secs());
+const _: () = assert!(RECONNECTED_WITHIN.as_secs() < UNRECORDED_GRACE.as_secs());
 
 /// The protection of a pod that only a handover protects, and only while it is ready.
 const BY_POLICY: PodProtection = PodProtection {
@@ -216,8 +222,9 @@ fn was_held(handlers: &Handlers, facts: &hold::Facts<'_>) -> bool {
 
 /// Returns whether a busy rule that holds busy pods applies to the pod.
 fn has_holding_rule(handlers: &Handlers, meta: &ObjectMeta, is_ready: bool) -> bool {
-    let rule =
-        matching_rule(handlers, meta).and_then(|rule_index| handlers.index.rules().get(rule_index));
+    let rule = handlers
+        .matching_rule(meta)
+        .and_then(|rule_index| handlers.index.rules().get(rule_index));
     rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold && !is_exempt(rule, is_ready))
 }
 

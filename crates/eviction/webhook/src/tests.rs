@@ -8,197 +8,26 @@ mod server;
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use axum::body::Body;
-use belay_holds::view::handover::RECORDS_ANNOTATION;
-use http::{Method, Request, StatusCode, header};
+use crate::testing::*;
+use http::StatusCode;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
-use tower::ServiceExt as _;
 
 use super::recorder::{Entry, Operation};
 use super::*;
-use belay_cache::index::{IndexSink, ObservedNode, Policy, PolicyTarget};
+use belay_cache::index::{IndexSink, ObservedNode, Policy};
 use belay_cache::project;
+use belay_cache::subset::{NodeSubset, PodSubset};
 use belay_cache::testing;
 use belay_client::watch::Sink as _;
-use belay_cache::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay_config::Config;
 
-pub(super) const EVICTION: &str =
-    include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
-const DRY_RUN: &str = include_str!(
-    "../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain-dryrun-server.json"
-);
-const CREATION: &str =
-    include_str!("../../../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json");
+/// The endpoint of another capability.
+const OTHER_PATH: &str = "/mutate/other";
 
-/// A webhook and the receiving end of its recorder's queue.
-pub(super) struct Webhook {
-    pub(super) handlers: Arc<Handlers>,
-    records: mpsc::Receiver<Entry>,
-}
-
-impl Webhook {
-    /// Creates a webhook with this configuration and an empty cache.
-    pub(super) fn new(config: &Config) -> Self {
-        Self::with_setup(config, |_| {})
-    }
-
-    fn with_setup(config: &Config, set_up: impl FnOnce(&mut Handlers)) -> Self {
-        let metrics = Arc::new(Metrics::default());
-        let (recorder, records) = Recorder::queue(Arc::clone(&metrics));
-        let (rules, rule_selectors) = config.busy_hints.compile().unwrap();
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
-            config,
-            "belay-system",
-        )));
-        let mut handlers = Handlers {
-            rule_selectors: Arc::new(rule_selectors),
-            replica: "belay-webhook-1".to_owned(),
-            ..Handlers::new(Index::new(rules), settings, recorder, metrics)
-        };
-        set_up(&mut handlers);
-        Self {
-            handlers: Arc::new(handlers),
-            records,
-        }
-    }
-
-    /// Adds the protected Deployment `default/web` to the cache. Its only pod is ready, and is the target of the recorded
-    /// eviction.
-    pub(super) fn cache_deployment(&self) {
-        let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
-        let deployment = json!({
-            "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
-                "annotations": {"deployment.kubernetes.io/revision": "1", RECORDS_ANNOTATION: "[]"}},
-            "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "web"}}},
-            "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1},
-        });
-        let set = json!({
-            "metadata": {"namespace": "default", "name": "web-d7f965486", "uid": "r",
-                "annotations": {"deployment.kubernetes.io/revision": "1"},
-                "labels": {"pod-template-hash": "d7f965486"}, "ownerReferences": owner("Deployment", "web", "d")},
-        });
-        let pod = json!({
-            "metadata": {"namespace": "default", "name": "web-d7f965486-ppzlz", "uid": "p",
-                "labels": {"pod-template-hash": "d7f965486"}, "ownerReferences": owner("ReplicaSet", "web-d7f965486", "r")},
-            "spec": {"nodeName": "node-1"},
-            "status": {"phase": "Running", "conditions": [
-                {"type": "Ready", "status": "True", "lastTransitionTime": "2026-11-29T23:00:00Z"}]},
-        });
-        let mut sink = IndexSink(self.handlers.index.clone());
-        let node: NodeSubset =
-            serde_json::from_value(json!({"metadata": {"name": "node-1"}})).unwrap();
-        sink.apply(ObservedNode {
-            view: project::node(&node),
-            at: Clock::wall(),
-        });
-        sink.apply(project::deployment(
-            &serde_json::from_value::<DeploymentSubset>(deployment).unwrap(),
-        ));
-        sink.apply(project::replica_set(
-            &serde_json::from_value::<ReplicaSetSubset>(set).unwrap(),
-        ));
-        sink.apply(project::pod(
-            &serde_json::from_value::<PodSubset>(pod).unwrap(),
-            false,
-        ));
-        self.protect(&json!({"targetRef": {"name": "web"}}));
-    }
-
-    /// Protects the Deployment with a policy that has this spec.
-    fn protect(&self, spec: &Value) {
-        IndexSink(self.handlers.index.clone()).apply(Self::policy(spec));
-    }
-
-    fn policy(spec: &Value) -> Policy {
-        let policy: belay_resources::HandoverPolicy = serde_json::from_value(json!({
-            "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
-            "metadata": {"namespace": "default", "name": "web", "uid": "h"}, "spec": spec,
-        }))
-        .unwrap();
-        Policy {
-            view: project::policy(&policy),
-            target: PolicyTarget::parse(Some("web"), None),
-            generation: 1,
-            resource_version: "1".into(),
-            uid: "h".into(),
-            status: None,
-        }
-    }
-
-    /// Adds a hold for the pod of the recorded eviction to the cache.
-    fn cache_handover_hold(&self) {
-        self.cache_handover_hold_with(&json!({}));
-    }
-
-    /// Adds that hold to the cache with this status.
-    fn cache_handover_hold_with(&self, status: &Value) {
-        let requested = Clock::wall() - jiff::SignedDuration::from_mins(2);
-        let hold = json!({
-            "status": status,
-            "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
-            "metadata": {"namespace": "default", "name": "web-d7f965486-ppzlz-p", "uid": "e"},
-            "spec": {
-                "victim": {"name": "web-d7f965486-ppzlz", "uid": "p", "node": "node-1", "templateHash": "d7f965486"},
-                "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
-                "requestedAt": requested, "deadline": requested + jiff::SignedDuration::from_mins(1)},
-        });
-        let hold: belay_resources::EvictionHold = serde_json::from_value(hold).unwrap();
-        IndexSink(self.handlers.index.clone()).apply(project::hold(&hold));
-    }
-
-    async fn post(
-        &self,
-        path: &str,
-        content_type: &str,
-        body: impl Into<Body>,
-    ) -> (StatusCode, String) {
-        let request = Request::builder()
-            .method(Method::POST)
-            .uri(path)
-            .header(header::CONTENT_TYPE, content_type)
-            .body(body.into())
-            .unwrap();
-        let response = router(Arc::clone(&self.handlers))
-            .oneshot(request)
-            .await
-            .unwrap();
-        let status = response.status();
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        (status, String::from_utf8(bytes.to_vec()).unwrap())
-    }
-
-    /// Posts a valid review and returns its `response`.
-    async fn review(&self, path: &str, body: impl Into<String>) -> Value {
-        let (status, text) = self.post(path, "application/json", body.into()).await;
-        assert_eq!(status, StatusCode::OK, "{text}");
-        let answer: Value = serde_json::from_str(&text).unwrap();
-        assert_eq!(
-            (&answer["kind"], &answer["apiVersion"]),
-            (&json!("AdmissionReview"), &json!("admission.k8s.io/v1"))
-        );
-        answer["response"].clone()
-    }
-}
-
-/// Spawns a request that blocks, and asserts that the runtime still runs another task.
-fn assert_other_tasks_run<T: Send + 'static>(
-    runtime: &Runtime,
-    request: impl Future<Output = T> + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
-    let (sender, receiver) = std::sync::mpsc::channel();
-    let start_sender = sender.clone();
-    let request = runtime.spawn(async move {
-        start_sender.send("begun").unwrap();
-        request.await
-    });
-    assert_eq!(receiver.recv(), Ok("begun"));
-    runtime.spawn(async move { sender.send("passed") });
-    assert_eq!(receiver.recv_timeout(Duration::from_mins(1)), Ok("passed"));
-    request
+fn webhook_with_other_endpoint() -> Webhook {
+    let mut webhook = Webhook::new(&testing::config(""));
+    webhook.others.push(Arc::new(Disabled(OTHER_PATH)));
+    webhook
 }
 
 #[test]
@@ -222,7 +51,7 @@ fn slow_review_does_not_block_other_requests() {
 
 #[tokio::test]
 async fn parsable_review_gets_200_regardless_of_content() {
-    let webhook = Webhook::new(&testing::config(""));
+    let webhook = webhook_with_other_endpoint();
     let request = |request: Value| {
         json!({"apiVersion": "admission.k8s.io/v1", "request": request}).to_string()
     };
@@ -262,14 +91,7 @@ async fn parsable_review_gets_200_regardless_of_content() {
             r#"{"request":{"uid":"u","object":{"x":"\ud83d\ude00"}}}"#.to_owned()
         }),
     ];
-    for path in [
-        EVICTION_PATH,
-        CANARY_PATH,
-        PODS_PATH,
-        BUSY_PATH,
-        BINDINGS_PATH,
-        STEERING_PATH,
-    ] {
+    for path in [EVICTION_PATH, CANARY_PATH, PODS_PATH, OTHER_PATH] {
         for (name, body) in &table {
             let response = webhook.review(path, body.clone()).await;
             assert_eq!(
@@ -284,7 +106,7 @@ async fn parsable_review_gets_200_regardless_of_content() {
 
 #[tokio::test]
 async fn invalid_review_gets_400_with_reason() {
-    let webhook = Webhook::new(&testing::config(""));
+    let webhook = webhook_with_other_endpoint();
     let deep = format!("{}1{}", "[".repeat(10_000), "]".repeat(10_000));
     let table = [
         (
@@ -331,14 +153,7 @@ async fn invalid_review_gets_400_with_reason() {
         ),
         ("no content type", "", EVICTION.to_owned(), "content type"),
     ];
-    for path in [
-        EVICTION_PATH,
-        CANARY_PATH,
-        PODS_PATH,
-        BUSY_PATH,
-        BINDINGS_PATH,
-        STEERING_PATH,
-    ] {
+    for path in [EVICTION_PATH, CANARY_PATH, PODS_PATH, OTHER_PATH] {
         for (name, content_type, body, expected) in &table {
             let (status, text) = webhook.post(path, content_type, body.clone()).await;
             assert_eq!(status, StatusCode::BAD_REQUEST, "{path}: {name}: {text}");
@@ -436,40 +251,5 @@ async fn unserved_eviction_is_decided_from_the_cache() {
             !is_allowed,
             "a denial starts the handover"
         );
-    }
-}
-
-/// Decodes the patch of a response.
-fn decoded(response: &Value) -> Vec<u8> {
-    use base64::Engine as _;
-    base64::engine::general_purpose::STANDARD
-        .decode(response["patch"].as_str().expect("expected a patch"))
-        .unwrap()
-}
-
-/// Returns the pod as the API server would store it after applying the patch.
-fn patched(review: &Value, response: &Value) -> Value {
-    let patch: json_patch::Patch = serde_json::from_slice(&decoded(response)).unwrap();
-    let mut pod = review["request"]["object"].clone();
-    json_patch::patch(&mut pod, &patch)
-        .expect("the patch does not apply, which would block the pod's creation");
-    pod
-}
-
-/// Returns whether `whole` contains everything in `part`. Arrays match by prefix.
-fn contains(whole: &Value, part: &Value) -> bool {
-    match (whole, part) {
-        (_, Value::Null) => true,
-        (Value::Object(whole), Value::Object(part)) => part
-            .iter()
-            .all(|(key, value)| whole.get(key).is_some_and(|found| contains(found, value))),
-        (Value::Array(whole), Value::Array(part)) => {
-            whole.len() >= part.len()
-                && part
-                    .iter()
-                    .zip(whole)
-                    .all(|(part, whole)| contains(whole, part))
-        }
-        _ => whole == part,
     }
 }

@@ -5,13 +5,13 @@ use belay_holds::action::{Action, Detachment};
 use belay_holds::view::{ObjectRef, ScalerKind};
 use kube::api::Patch;
 
-use belay_client::call::patch_params_for;
 use super::patches::template_patch;
 use super::pods::try_held_pod;
 use super::surges::surge_patch;
 use super::{Applier, describe_pod, scaler_display_name};
-use belay_client::call::{ApplyError, FIELD_MANAGER, with_timeout};
 use belay_cache::held_pod;
+use belay_client::call::patch_params_for;
+use belay_client::call::{ApplyError, FIELD_MANAGER, with_timeout};
 
 impl Applier {
     /// Sends an action from [`belay_holds::policy_status::trial`] through authorization and admission, without storing

@@ -8,10 +8,10 @@ use kube::Client;
 use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
 use tokio::sync::mpsc;
 
-use belay_client::call::error::result_label;
+use belay_client::call::result_label;
 use belay_client::call::with_timeout;
-use belay_metrics::Metrics;
 use belay_client::rate::TokenBucket;
+use belay_metrics::Metrics;
 
 /// Capacity of the Event queue. Draining ten full nodes creates three Events for each of their 1,100 pods.
 pub(super) const EVENT_QUEUE: usize = 4096;

@@ -10,8 +10,8 @@ use kube::api::{Patch, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
-use belay_client::call::{belay_patch_params, delete_params_if_unchanged};
 use belay_cache::hold_conditions;
+use belay_client::call::{belay_patch_params, delete_params_if_unchanged};
 use belay_resources as api;
 
 fn holds_api(client: &Client, namespace: &str) -> Api<api::EvictionHold> {

@@ -13,6 +13,8 @@ pub mod holds;
 mod patches;
 mod pods;
 mod surges;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 
@@ -35,23 +37,25 @@ use kube::{Api, Client};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use belay_client::lease::Leadership;
-use belay_client::watch::discovery::{Resources, ServedKind};
 use belay_cache::held_pod;
-use belay_metrics::Metrics;
+use belay_client::call::ApplyError;
+use belay_client::call::result_label;
+use belay_client::call::{FIELD_MANAGER, belay_patch_params, with_timeout};
+use belay_client::call::{delete_params_for_uid, delete_params_if_unchanged, patch_params_for};
+use belay_client::lease::Leadership;
 use belay_client::rate::TokenBucket;
 use belay_client::tasks::Tasks;
-pub use belay_client::call::{FIELD_MANAGER, belay_patch_params, with_custom_timeout, with_timeout};
-use belay_client::call::{delete_params_for_uid, delete_params_if_unchanged, patch_params_for};
-pub use belay_client::call::error::ApplyError;
-use belay_client::call::error::result_label;
+use belay_client::watch::discovery::{Resources, ServedKind};
+use belay_metrics::Metrics;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
-use pods::EvictionResponse;
-pub use pods::{patch_held_pod, patch_pod, request_eviction, try_held_pod, update_held_pod};
+pub use pods::{
+    EvictionResponse, evict, patch_held_pod, patch_pod, request_eviction, try_held_pod,
+    update_held_pod,
+};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
-pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
+pub use surges::{scaler_display_name, scaler_resource, write_surge};
 
 /// The time after startup during which Belay's admission policy can still be that of the previous revision. Helm and
 /// Argo CD apply the policy after the Deployments.

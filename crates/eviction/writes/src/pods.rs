@@ -11,9 +11,9 @@ use kube::api::{Patch, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
-use belay_client::call::belay_patch_params;
 use belay_cache::held_pod::Changes;
 use belay_cache::project::object_ref;
+use belay_client::call::belay_patch_params;
 
 /// Patches the labels and annotations of a pod if the pod is unchanged. Returns the updated metadata.
 pub async fn patch_pod(
@@ -112,14 +112,14 @@ async fn read_metadata(api: &Api<Pod>, pod: &ObjectRef) -> kube::Result<Option<O
 }
 
 /// The response to an eviction request.
-pub(super) enum EvictionResponse {
+pub enum EvictionResponse {
     Accepted,
     Gone,
     /// Status 429, from a PodDisruptionBudget or a hold, with the API server's explanation.
     Denied(String),
 }
 
-pub(super) async fn evict(
+pub async fn evict(
     client: &Client,
     pod: &ObjectRef,
     grace_period_seconds: Option<i64>,

@@ -4,7 +4,7 @@
 //! record, an annotation on the scaler, lets Belay undo the change.
 
 use belay_holds::view::surge::{self, RaisedField, SURGE_LABEL};
-use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
+use belay_holds::view::{ObjectRef, ScalerKind};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -12,14 +12,9 @@ use kube::Api;
 use kube::api::{DynamicObject, Patch};
 use serde_json::json;
 
-use belay_client::call::{FIELD_MANAGER, patch_params_for};
 use belay_cache::project;
+use belay_client::call::{FIELD_MANAGER, patch_params_for};
 use belay_client::watch::discovery::{Resources, ServedKind};
-
-/// Returns the kind of KEDA's ScaledObject.
-pub fn scaled_object() -> GroupKind {
-    GroupKind::new("keda.sh", "ScaledObject")
-}
 
 /// Returns the API resource for a scaler kind, or `None` if the API server does not serve it.
 pub fn scaler_resource(scaler_kind: ScalerKind, resources: &Resources) -> Option<ServedKind> {
@@ -29,7 +24,7 @@ pub fn scaler_resource(scaler_kind: ScalerKind, resources: &Resources) -> Option
             Some(ServedKind::built_in::<HorizontalPodAutoscaler>())
         }
         ScalerKind::Rollout => resources.get(&project::rollout::kind()),
-        ScalerKind::ScaledObject => resources.get(&scaled_object()),
+        ScalerKind::ScaledObject => resources.get(&project::autoscaler::scaled_object_kind()),
     }
 }
 

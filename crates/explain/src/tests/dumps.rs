@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use belay_config::Config;
 use belay_holds::view::WorkloadKind;
 use belay_input::Cluster;
-use belay_config::Config;
 use belay_testing::TempDir;
 use serde_json::json;
 

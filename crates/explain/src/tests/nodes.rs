@@ -6,7 +6,6 @@ use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 use belay_holds::view::cost::COST_ANNOTATION as COST;
 
 use super::*;
-use belay_cache::project;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_client::testing::{Kind, RecordedRequest};
 

@@ -1,18 +1,17 @@
 //! Prepares a cluster for the simulation, for `plan`, `fit`, `template`, `forecast` and `explain`.
 
-pub mod karpenter_version;
+pub mod advice;
 pub mod karpenter_metrics;
+pub mod karpenter_version;
 pub mod live;
 pub mod node_fit;
-pub mod advice;
 pub mod progress;
 
 use anyhow::Context as _;
 use belay_client::clock::Clock;
-use crate::live;
 use belay_client::watch::discovery::Documents;
 pub use belay_input::Progress;
-use belay_input::{Cluster, InputInfo, Related, RelatedKind, karpenter_metrics};
+use belay_input::{Cluster, InputInfo, Related, RelatedKind};
 use belay_kube_rules::PodPhase;
 use belay_messages::Warning;
 use belay_objects::{FitQuery, Object, Options, Pod};
@@ -54,7 +53,7 @@ impl Input {
     }
 
     /// Like [`Self::with_builder`], but borrows the related objects, so that `on_object` can use them too.
-    pub(crate) fn with_related(
+    pub fn with_related(
         mut builder: Builder,
         cluster: Cluster,
         related: &Related,
@@ -93,7 +92,7 @@ impl Input {
 
 /// The message to show if Karpenter's metrics could not be read.
 pub const MISSING_INSTANCE_TYPES: (&str, &str) = (
-    karpenter_metrics::KIND,
+    belay_input::karpenter_metrics::KIND,
     "Karpenter's instance types and prices are unknown; provide them with --instance-types",
 );
 

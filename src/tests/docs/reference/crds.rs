@@ -90,7 +90,7 @@ fn summary_items(path: &str, schema: &Value, lists_children: bool) -> Vec<String
 #[test]
 fn page_is_up_to_date() {
     let mut blocks = vec![INTRODUCTION.to_owned()];
-    for crd in belay_resources::crds().into_iter().rev() {
+    for crd in crate::cli::crds::crds().into_iter().rev() {
         let kind = crd.spec.names.kind.as_str();
         let schema =
             serde_json::to_value(&crd.spec.versions[0].schema).unwrap()["openAPIV3Schema"].take();

@@ -1,11 +1,12 @@
 //! Generates `docs/reference/metrics.md` from the output of the metrics registry.
 
-use belay_metrics::Metrics;
 use webhook_server::Telemetry;
 
 use super::{assert_page, code_list, list_item};
 use crate::cli::testing::{CLUSTER, served};
 use crate::server::forecast::metrics::Summary;
+use crate::server::metrics::ServerMetrics;
+use belay_metrics::Metrics;
 
 const INTRODUCTION: &str = "\
 The webhook and the controller serve Prometheus metrics at `/metrics`, on port 8080 by default. Only the webhook serves
@@ -83,8 +84,9 @@ fn entry(encoded: &str, declaration: &str) -> (&'static str, String) {
 #[tokio::test]
 async fn page_is_up_to_date() {
     // Labels only appear in the output of a metric that has a sample.
-    let metrics = Metrics::default();
-    metrics.count_everything();
+    let all = ServerMetrics::new();
+    all.count_everything();
+    let metrics = all.registry;
     metrics.register(Telemetry::register).count_everything();
     let forecast = Summary::default().next(&served(CLUSTER, "").await.unwrap());
     let encoded = metrics.encode().unwrap() + &forecast.encode().unwrap();

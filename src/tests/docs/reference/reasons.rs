@@ -45,7 +45,7 @@ const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
     ),
     (
         "Price sources",
-        "crates/consolidation/plan/src/prices.rs",
+        "crates/scheduling/scheduler/src/model/price_source.rs",
         "PriceSource",
     ),
 ];

@@ -1,6 +1,5 @@
 //! Generates the JSON Schemas in `docs/reference/schemas/` from the types that `-o json` prints.
 
-
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 

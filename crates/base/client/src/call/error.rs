@@ -42,7 +42,7 @@ fn forbidden(object: &str, message: &str) -> String {
 }
 
 /// Returns the metric label for the result of a write.
-pub(super) fn result_label<T>(result: &Result<T, ApplyError>) -> &'static str {
+pub fn result_label<T>(result: &Result<T, ApplyError>) -> &'static str {
     match result {
         Ok(_) => "Ok",
         Err(error) => error.label(),
@@ -93,7 +93,7 @@ impl ApplyError {
     }
 
     /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.
-    pub(super) fn during_upgrade(self) -> Self {
+    pub fn during_upgrade(self) -> Self {
         match self {
             Self::Forbidden { object, message }
                 if message.contains("denied request: Belay may") =>

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_holds::view::GroupKind;
+use belay_kube_rules::object::GroupKind;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
 use kube::api::DynamicObject;
@@ -229,7 +229,7 @@ impl KindDiscovery {
             kind: target.kind,
             version: target.version,
             config: target.config,
-            health: Health::new(Arc::clone(&what), watches.metrics.watch_failing(what)),
+            health: Health::new(Arc::clone(&what), watches.metrics.failing(what)),
             stop: watches.stop.clone(),
         }
     }
@@ -393,7 +393,7 @@ pub async fn look_up(client: &Client, kind: &GroupKind) -> kube::Result<Option<S
 }
 
 /// Looks up a kind, restricted to the version `only` if that is set.
-pub(crate) async fn look_up_with(
+pub async fn look_up_with(
     documents: &Documents<'_>,
     kind: &GroupKind,
     only: Option<&str>,

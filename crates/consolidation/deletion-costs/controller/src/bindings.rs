@@ -11,59 +11,67 @@
 
 #[cfg(test)]
 mod tests;
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::metrics::CostMetrics;
 use belay_cost_ranking::bind_annotations;
 use belay_cost_ranking::cluster::{Cluster, KnownPod};
+use belay_webhook::Handler;
+use belay_webhook::binding::{Binding, BindingMeta, MAX_CONCURRENT_READS};
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use json_patch::AddOperation;
 use parking_lot::Mutex;
-use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::cache::DeletionCostCache;
+use crate::project;
+use belay_cache::live::pods::LiveReader;
+use belay_cache::project::scale_down::CostExclusions;
+use belay_cache::subset::PodSubset;
+use belay_client::tasks::without_blocking;
+use belay_client::watch::Health;
 use belay_webhook::Handlers;
 use belay_webhook::pods::has_annotation_capacity;
 use belay_webhook::pods::{add_to_metadata, encode};
 use belay_webhook::review::{AdmissionResponse, Request};
-use crate::cache::DeletionCostCache;
-use belay_cache::live::pods::LiveReader;
-use belay_cache::project;
-use belay_cache::project::scale_down::CostExclusions;
-use belay_client::tasks::without_blocking;
-use belay_client::watch::Health;
-use belay_cache::subset::PodSubset;
 
-/// Maximum number of concurrent pod reads. A scheduler binds a few hundred pods per second, and a read takes milliseconds.
-pub(super) const MAX_CONCURRENT_READS: usize = 64;
+/// The path for pod bindings.
+pub const BINDINGS_PATH: &str = "/mutate/bindings";
 
 /// How long pods are bound without a cost after a failed read. This avoids adding load to a struggling API server, and
 /// keeps every bind from waiting for it.
 const READ_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The state of the bindings endpoint.
-pub struct BindingState {
+/// The handler of [`BINDINGS_PATH`].
+pub struct BindingHandler {
     pub costs: DeletionCostCache,
     /// Health of the watches that populate `costs`.
     pub health: Vec<Health>,
     /// Pods that are excluded from deletion costs.
     pub left_out: CostExclusions,
+    metrics: CostMetrics,
     reads: Semaphore,
     /// Queues binds for the cache, so that each waiting bind does not occupy a thread.
     cache_queue: tokio::sync::Mutex<()>,
     backoff_until: Mutex<Option<Instant>>,
 }
 
-impl BindingState {
-    /// Creates the state from the cost cache and the health of its watches.
-    pub fn new(costs: DeletionCostCache, health: Vec<Health>, exclusions: CostExclusions) -> Self {
+impl BindingHandler {
+    /// Creates the handler from the cost cache and the health of its watches.
+    pub fn new(
+        costs: DeletionCostCache,
+        health: Vec<Health>,
+        exclusions: CostExclusions,
+        metrics: CostMetrics,
+    ) -> Self {
         Self {
             costs,
             health,
             left_out: exclusions,
+            metrics,
             reads: Semaphore::new(MAX_CONCURRENT_READS),
             cache_queue: tokio::sync::Mutex::default(),
             backoff_until: Mutex::default(),
@@ -115,71 +123,32 @@ impl BindingState {
     }
 }
 
-/// The fields of a Binding that the handlers read.
-#[derive(Deserialize)]
-pub(super) struct Binding<'a> {
-    #[serde(borrow)]
-    metadata: BindingMeta<'a>,
-    #[serde(borrow)]
-    target: Target<'a>,
-}
-
-impl Binding<'_> {
-    /// Returns the name of the node, or `None` if the target is of another kind.
-    pub(super) fn node(&self) -> Option<&str> {
-        let is_node = matches!(self.target.kind.as_deref(), None | Some("" | "Node"));
-        is_node.then_some(&*self.target.name)
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct BindingMeta<'a> {
-    #[serde(borrow, default)]
-    uid: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    resource_version: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    annotations: Option<BTreeMap<Cow<'a, str>, Cow<'a, str>>>,
-}
-
-impl BindingMeta<'_> {
-    /// Returns whether the Binding has a precondition that the pod does not meet.
-    fn conflicts_with(&self, pod: &KnownPod) -> bool {
-        let conflicts = |precondition: Option<&str>, actual: &str| {
-            precondition.is_some_and(|expected| !expected.is_empty() && expected != actual)
-        };
-        conflicts(self.uid.as_deref(), &pod.pod.uid)
-            || conflicts(self.resource_version.as_deref(), &pod.resource_version)
+impl Handler for BindingHandler {
+    fn path(&self) -> &'static str {
+        BINDINGS_PATH
     }
 
-    fn has_annotation(&self, key: &str) -> bool {
-        self.annotations
-            .as_ref()
-            .is_some_and(|annotations| annotations.contains_key(key))
-    }
-}
-
-#[derive(Deserialize)]
-struct Target<'a> {
-    #[serde(borrow, default)]
-    kind: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    name: Cow<'a, str>,
-}
-
-/// Handles the review of a Binding.
-pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    let patch = cost_patch(handlers, request).await.and_then(encode);
-    AdmissionResponse {
-        patch,
-        ..AdmissionResponse::default()
+    fn answer<'a>(
+        &'a self,
+        handlers: &'a Handlers,
+        request: &'a Request<'_>,
+    ) -> BoxFuture<'a, AdmissionResponse> {
+        Box::pin(async move {
+            let patch = cost_patch(self, handlers, request).await.and_then(encode);
+            AdmissionResponse {
+                patch,
+                ..AdmissionResponse::default()
+            }
+        })
     }
 }
 
 /// Returns the operations that add the pod's deletion cost to the Binding, or `None` to leave the Binding unchanged.
-async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
-    let state = handlers.bindings.as_ref()?;
+async fn cost_patch(
+    state: &BindingHandler,
+    handlers: &Handlers,
+    request: &Request<'_>,
+) -> Option<Vec<AddOperation>> {
     if !state.is_cache_healthy() {
         return None;
     }
@@ -202,8 +171,11 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
     let live = handlers.live.as_ref()?;
     let pod = state.read_pod(live, namespace, name).await?;
     let now = handlers.clock.now().wall;
-    let known = crate::project::pod(&pod, &state.left_out, now);
-    if binding.metadata.conflicts_with(&known) {
+    let known = project::pod(&pod, &state.left_out, now);
+    if binding
+        .metadata
+        .conflicts_with(&known.pod.uid, &known.resource_version)
+    {
         return None;
     }
 
@@ -219,7 +191,7 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
         .with_costs(|costs| costs.write(|cluster| bind.assign_cost(cluster, now)))
         .await;
     if operations.is_some() && !bind.is_dry_run {
-        handlers.metrics.cost_set_on_binding();
+        state.metrics.cost_set_on_binding();
     }
     operations
 }

@@ -18,9 +18,9 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::project::{PlannedNodes, Pool, ReplicationController};
 use belay_cache::LIST_BATCH_SIZE;
 use belay_client::clock::Clock;
-use crate::project::{PlannedNodes, Pool, ReplicationController};
 use belay_client::watch::{Health, Sink, synced};
 
 /// Delay that batches related changes into one ranking. Shorter than the time the scheduler needs to bind the next pod.
@@ -107,9 +107,9 @@ impl DeletionCostCache {
     }
 }
 
-/// A sink that feeds one kind of object into the cache. Discards the objects if there is no cache.
+/// A sink that feeds one kind of object into the cache.
 #[derive(Clone)]
-pub struct CostSink(pub Option<DeletionCostCache>);
+pub struct CostSink(pub DeletionCostCache);
 
 /// A kind of object that can be stored in the cache.
 trait Cached: Sized {
@@ -130,16 +130,14 @@ trait Cached: Sized {
 
 impl CostSink {
     fn change(&self, change: impl FnOnce(&mut Cluster)) {
-        if let Some(costs) = &self.0 {
-            costs.write(change);
-            costs.changed.notify_one();
-        }
+        self.0.write(change);
+        self.0.changed.notify_one();
     }
 }
 
 impl<V: Cached + Send> Sink<V> for CostSink {
     fn replace(&mut self, objects: Vec<V>) {
-        let Some(costs) = &self.0 else { return };
+        let costs = &self.0;
         let keys = objects.iter().map(Cached::key).collect();
         let now = Clock::wall();
 
@@ -160,7 +158,7 @@ impl<V: Cached + Send> Sink<V> for CostSink {
 /// Pods are so numerous that a re-list skips the unchanged ones, to hold the write lock for less time.
 impl Sink<KnownPod> for CostSink {
     fn replace(&mut self, mut pods: Vec<KnownPod>) {
-        let Some(costs) = &self.0 else { return };
+        let costs = &self.0;
         let listed: HashSet<_> = pods
             .iter()
             .map(|known| (&known.pod.namespace, &known.pod.name))
@@ -358,41 +356,6 @@ impl Cached for Option<PlannedNodes> {
     fn retain(cluster: &mut Cluster, keys: &HashSet<bool>) {
         if !keys.contains(&true) {
             cluster.put_plan(&[], Clock::wall());
-        }
-    }
-}
-
-/// A sink that feeds two caches from one watch. Each object can go to either cache, both or neither.
-pub struct TeeSink<A, B>(pub A, pub B);
-
-impl<VA, VB, A: Sink<VA>, B: Sink<VB>> Sink<(Option<VA>, Option<VB>)> for TeeSink<A, B> {
-    fn replace(&mut self, objects: Vec<(Option<VA>, Option<VB>)>) {
-        let mut first = Vec::new();
-        let mut second = Vec::new();
-        for (for_first, for_second) in objects {
-            first.extend(for_first);
-            second.extend(for_second);
-        }
-
-        self.0.replace(first);
-        self.1.replace(second);
-    }
-
-    fn apply(&mut self, (first, second): (Option<VA>, Option<VB>)) {
-        if let Some(first) = first {
-            self.0.apply(first);
-        }
-        if let Some(second) = second {
-            self.1.apply(second);
-        }
-    }
-
-    fn delete(&mut self, (first, second): (Option<VA>, Option<VB>)) {
-        if let Some(first) = first {
-            self.0.delete(first);
-        }
-        if let Some(second) = second {
-            self.1.delete(second);
         }
     }
 }

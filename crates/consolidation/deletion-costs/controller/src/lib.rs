@@ -7,20 +7,23 @@
 //!   to patch pods. The controller updates no deletion costs until you fix that. It retries a denied patch every minute
 //!   or sooner.
 
-pub mod metrics;
 pub mod bindings;
-pub mod project;
 pub mod cache;
 mod denials;
 mod events;
+pub mod metrics;
+pub mod options;
+pub mod project;
 #[cfg(test)]
 mod tests;
+pub mod watches;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::metrics::CostMetrics;
 use belay_cost_ranking::cluster::{NamespacedName, ReconcileOutcome};
 use belay_cost_ranking::{Write, write};
 use belay_holds::ownership::Removals;
@@ -32,15 +35,15 @@ use tokio_util::sync::CancellationToken;
 use denials::Denials;
 use events::count_nodes_by_group;
 
-use belay_controllers::queue;
-use belay_controllers::queue::{Failures, PendingWrites, RETRY, Reconciler};
-use belay_controllers::{OwnPod, Shared};
-use belay_client::call::ApplyError;
 use crate::cache::DeletionCostCache;
 use belay_cache::index::PodKey;
+use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
 use belay_client::rate::TokenBucket;
 use belay_client::watch::{Health, synced};
+use belay_controllers::queue;
+use belay_controllers::queue::{Failures, PendingWrites, RETRY, Reconciler};
+use belay_controllers::{OwnPod, Shared};
 
 /// Minimum interval between rankings. It batches related changes, such as the bindings of one scale-up.
 ///
@@ -53,6 +56,7 @@ const WATCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The controller for pod deletion costs.
 pub struct Controller {
     pub shared: Shared,
+    metrics: CostMetrics,
     /// The cache that nodes are ranked from.
     pub costs: DeletionCostCache,
     /// Health of the watches that fill `costs`.
@@ -136,6 +140,7 @@ impl Controller {
     /// Creates a controller for `costs`. `health` covers the watches that fill that cache.
     pub fn new(
         shared: Shared,
+        metrics: CostMetrics,
         costs: DeletionCostCache,
         health: Vec<Health>,
         own_pod: OwnPod,
@@ -143,6 +148,7 @@ impl Controller {
     ) -> Self {
         Self {
             shared,
+            metrics,
             costs,
             health,
             own_pod,
@@ -251,9 +257,7 @@ impl Controller {
 
         if self.state.leading.load(Ordering::Relaxed) {
             self.export_ranking(&outcome, duration, full_resync);
-            self.shared
-                .metrics
-                .set_costs_paused(paused_nodes, paused_sets);
+            self.metrics.set_costs_paused(paused_nodes, paused_sets);
             self.report_order(now);
             for steered in &outcome.steered {
                 self.report_negative_cost(steered);
@@ -272,7 +276,7 @@ impl Controller {
 
     /// Updates the metrics about a ranking, which took `duration`.
     fn export_ranking(&self, outcome: &ReconcileOutcome, duration: Duration, full_resync: bool) {
-        let metrics = &self.shared.metrics;
+        let metrics = &self.metrics;
         let is_new_leader = self.state.is_new_leader.swap(false, Ordering::Relaxed);
 
         match outcome.ranked {
@@ -375,7 +379,7 @@ impl Controller {
         let (superseded, result) = self.shared.applier.perform(&cost.write.sequence).await;
         self.pending_writes.add(key, superseded);
         let label = result.as_ref().err().map_or("Ok", ApplyError::label);
-        self.shared.metrics.cost_write(label);
+        self.metrics.cost_write(label);
 
         let Err(error) = result else {
             self.record_success(key, cost);
@@ -402,7 +406,7 @@ impl Controller {
         }
 
         if cost.write.yielded {
-            self.shared.metrics.cost_conflict();
+            self.metrics.cost_conflict();
             tracing::info!(pod = %key, "another client changed the pod's deletion cost; no longer managing it");
         } else {
             tracing::debug!(pod = %key, value = ?cost.value, "updated the pod's deletion cost");
@@ -510,7 +514,7 @@ impl Reconciler for Controller {
             self.state.failures.clear();
             self.state.removals.lock().clear();
             *self.state.last_reported.lock() = LastReported::default();
-            self.shared.metrics.clear_costs();
+            self.metrics.clear_costs();
         }
     }
 }

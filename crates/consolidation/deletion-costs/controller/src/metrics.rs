@@ -7,10 +7,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use belay_metrics::{Metrics, ResultLabel, register};
+use belay_metrics::{ResultLabel, register};
 
-#[derive(Debug)]
-pub(super) struct Costs {
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct CostMetrics {
     nodes: Family<Group, Gauge>,
     writes: Family<ResultLabel, Counter>,
     changed_nodes: Counter,
@@ -45,8 +46,8 @@ fn register_ranking_histogram(registry: &mut Registry) -> Histogram {
     histogram
 }
 
-impl Costs {
-    pub(super) fn register(registry: &mut Registry) -> Self {
+impl CostMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
         Self {
             nodes: register(
                 registry,
@@ -102,65 +103,67 @@ impl Costs {
     fn count_pass(&self, result: &'static str) {
         self.passes.get_or_create(&ResultLabel { result }).inc();
     }
-}
 
-impl Metrics {
     /// Sets the number of nodes in each group.
     pub fn cost_nodes(&self, groups: &[(&'static str, i64)]) {
         for (group, count) in groups {
-            self.costs.nodes.get_or_create(&Group { group }).set(*count);
+            self.nodes.get_or_create(&Group { group }).set(*count);
         }
     }
 
     /// Counts a deletion cost write.
     pub fn cost_write(&self, result: &'static str) {
-        self.costs
-            .writes
-            .get_or_create(&ResultLabel { result })
-            .inc();
+        self.writes.get_or_create(&ResultLabel { result }).inc();
     }
 
     /// Records a ranking pass. `renumbered` is the number of `changed_nodes` that changed only because no gap was left.
     pub fn cost_ranking(&self, seconds: f64, changed_nodes: usize, renumbered: usize) {
-        self.costs.count_pass("Ranked");
-        self.costs.ranking_seconds.observe(seconds);
+        self.count_pass("Ranked");
+        self.ranking_seconds.observe(seconds);
         self.cost_changed_nodes(changed_nodes);
-        self.costs.renumberings.inc_by(renumbered as u64);
+        self.renumberings.inc_by(renumbered as u64);
     }
 
     /// Counts nodes whose rank differs from the deletion costs on their pods.
     pub fn cost_changed_nodes(&self, changed_nodes: usize) {
-        self.costs.changed_nodes.inc_by(changed_nodes as u64);
+        self.changed_nodes.inc_by(changed_nodes as u64);
     }
 
     /// Counts a pass in which nothing relevant had changed.
     pub fn cost_pass_unchanged(&self) {
-        self.costs.count_pass("Unchanged");
+        self.count_pass("Unchanged");
     }
 
     /// Counts a deletion cost that Belay stopped managing because of a conflict with another client.
     pub fn cost_conflict(&self) {
-        self.costs.conflicts.inc();
+        self.conflicts.inc();
     }
 
     /// Counts a pod whose deletion cost was set at binding.
     pub fn cost_set_on_binding(&self) {
-        self.costs.set_on_binding.inc();
+        self.set_on_binding.inc();
     }
 
     /// Sets the number of nodes and ReplicaSets for which deletion costs are paused.
     pub fn set_costs_paused(&self, nodes: usize, replica_sets: usize) {
         for (kind, count) in [("Node", nodes), ("ReplicaSet", replica_sets)] {
-            self.costs
-                .paused
+            self.paused
                 .get_or_create(&PausedKind { kind })
                 .set(count as i64);
         }
     }
 
+    /// Records samples for the metrics that are absent until they are used.
+    pub fn count_everything(&self) {
+        self.cost_nodes(&[("Normal", 1)]);
+        self.cost_write("Ok");
+        self.cost_ranking(0.001, 1, 0);
+        self.set_costs_paused(1, 0);
+    }
+
     /// Clears the gauges that only the leader reports.
     pub fn clear_costs(&self) {
-        self.costs.nodes.clear();
-        self.costs.paused.clear();
+        self.nodes.clear();
+        self.paused.clear();
     }
 }

@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cache::CostSink;
+use crate::project;
 use belay_cache::index::Index;
-use belay_client::lease::Leadership;
-use belay_cache::project;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::settings::Settings;
 use belay_cache::testing;
+use belay_client::lease::Leadership;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::Sink as _;
 use belay_client::watch::discovery::Resources;
@@ -150,8 +150,11 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
-    let (applier, leadership, metrics) =
-        belay_writes::testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
+    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
+        &api,
+        Resources::default(),
+        Some("belay-controller-0"),
+    );
     let config = testing::config("deletionCost: {enabled: true}");
     let shared = Shared {
         client: api.client.clone(),
@@ -175,7 +178,14 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
         name: "belay-controller-0".into(),
         uid: "own".into(),
     };
-    let controller = Controller::new(shared, costs, health, own_pod, writes_per_second);
+    let controller = Controller::new(
+        shared.clone(),
+        shared.metrics.register(CostMetrics::register),
+        costs,
+        health,
+        own_pod,
+        writes_per_second,
+    );
     let stage = Fixture {
         stored,
         leadership,
@@ -212,7 +222,7 @@ impl Fixture {
     /// Delivers the stored pod to the cache.
     fn sync_pod(&self, name: &str) {
         let pod = serde_json::from_value(self.stored.lock().pods[name].clone()).unwrap();
-        CostSink(Some(self.controller.costs.clone())).apply(crate::project::pod(
+        CostSink(self.controller.costs.clone()).apply(project::pod(
             &pod,
             &CostExclusions::default(),
             Clock::wall(),
@@ -221,8 +231,7 @@ impl Fixture {
 
     fn sync_node(&self, name: &str, overrides: &Value) {
         let node = serde_json::from_value(node(name, overrides)).unwrap();
-        CostSink(Some(self.controller.costs.clone()))
-            .apply(crate::project::node(&node, Clock::wall()));
+        CostSink(self.controller.costs.clone()).apply(project::node(&node, Clock::wall()));
     }
 
     fn sync_replica_set(&self, name: &str, replicas: i32) {
@@ -236,7 +245,7 @@ impl Fixture {
             constraints: Vec::new(),
             paused: false,
         };
-        CostSink(Some(self.controller.costs.clone())).apply(KnownSet {
+        CostSink(self.controller.costs.clone()).apply(KnownSet {
             set,
             deployment: None,
         });
@@ -256,7 +265,7 @@ impl Fixture {
             .stored
             .lock()
             .write(name, &json!({"metadata": {"annotations": annotations}}));
-        let pod = crate::project::pod(
+        let pod = project::pod(
             &serde_json::from_value(pod).unwrap(),
             &CostExclusions::default(),
             now,

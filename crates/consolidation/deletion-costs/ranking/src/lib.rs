@@ -32,7 +32,7 @@ mod nodes;
 mod number;
 mod order;
 mod pass;
-mod pools;
+pub mod pools;
 mod ranking;
 mod spread;
 mod values;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_client::call::ApplyError;
 use crate::live::{live_node, live_pods, live_pool, node_view};
+use belay_client::call::ApplyError;
 use belay_execute_steps::{NodeView, ValidationRequest};
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_objects::{NodePool, Object};

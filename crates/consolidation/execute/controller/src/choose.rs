@@ -6,11 +6,11 @@ use belay_client::clock::Clock;
 use belay_execute_steps::{Execution, NewCommand, Pacing, PoolRotation, Replacement};
 use belay_objects::Object;
 use belay_plan::PlanOptions;
+use belay_plan_controller::execution::RefusedNodePool;
 use belay_planner::{
     NextStep, RefusedPool, StepQuery, next_step, pool_load, refused_pools, settling_pools,
     unread_for_commands,
 };
-use belay_plan_controller::execution::RefusedNodePool;
 use belay_scheduler::Cluster;
 
 use super::Controller;

@@ -3,13 +3,14 @@
 
 mod evaluation;
 
+use crate::live::unscheduled_pods;
 use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
-use crate::live::unscheduled_pods;
 use belay_execute_steps::{Clearance, Execution, ObservedState, PodView, Reason, Step, Withdrawal};
 use belay_kube_rules::labels::is_ignored;
 use belay_objects::Kind;
 use belay_plan::PlanOptions;
+use belay_plan_controller::exclusions::namespace_exclusions;
 use jiff::Timestamp;
 
 pub use self::evaluation::Evaluation;
@@ -107,7 +108,7 @@ fn excluded_pod(
     execution: &Execution,
     pods: &[PodView],
 ) -> Option<Withdrawal> {
-    let settings = shared.settings.load();
+    let exclusions = namespace_exclusions(&shared.settings.load());
     for (_, pod) in execution.remaining(pods) {
         let namespace = &pod.object.namespace;
         let has_ignore_label = planner
@@ -115,9 +116,7 @@ fn excluded_pod(
             .is_some_and(|object| is_ignored(&object.metadata().labels));
 
         if !pod.is_terminating
-            && let Some(exclusion) = settings
-                .namespace_exclusions
-                .of(namespace, has_ignore_label)
+            && let Some(exclusion) = exclusions.of(namespace, has_ignore_label)
         {
             let message = exclusion.explain(&format!("{namespace}/{}", pod.object.name));
             return Some(Reason::NoCandidate.because(message));

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::metrics::CommandMetrics;
+use crate::writes;
 use belay_client::clock::Clock;
 use belay_execute_steps::{Action, Drain, Execution, PodView};
 use belay_objects::Kind;
@@ -23,6 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// The loop that evicts and steers pods.
 pub(super) struct DrainLoop {
     pub(super) shared: Shared,
+    pub(super) metrics: CommandMetrics,
     pub(super) planner: Planner,
     pub(super) options: PlanOptions,
     pub(super) unscheduled: UnscheduledPods,
@@ -155,8 +158,8 @@ impl DrainLoop {
 
     /// A failed write is repeated by a later poll. If evictions keep failing, Karpenter drains the nodes in the end.
     async fn perform(&self, action: &Action) {
-        match self.shared.applier.perform_command_action(action).await {
-            Ok(true) if matches!(action, Action::Evict(_)) => self.shared.metrics.pod_evicted(),
+        match writes::perform_as_leader(&self.shared, action).await {
+            Ok(true) if matches!(action, Action::Evict(_)) => self.metrics.pod_evicted(),
             Ok(_) => {}
             Err(error) if error.is_benign() => tracing::debug!(%error, "write skipped; retrying"),
             Err(error) => {

@@ -11,39 +11,40 @@
 //!
 //! If steering is enabled, a second loop (`drain`) evicts and steers the pods of the running commands.
 
-pub mod steering;
-pub mod metrics;
-pub mod recreation;
-pub mod live;
-pub mod writes;
 mod basis;
 mod choose;
 mod clearance;
 mod drain;
+pub mod live;
+pub mod metrics;
 mod observe;
+pub mod recreation;
 mod replacements;
+pub mod steering;
 mod unscheduled;
 mod validate;
+pub mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use belay_plan_controller::create::ensure;
-use belay_client::call::{ApplyError, belay_patch_params};
-use crate::writes;
-use belay_client::clock::Clock;
 use crate::live::recorded_state;
+use crate::metrics::CommandMetrics;
+use belay_client::call::{ApplyError, belay_patch_params};
+use belay_client::clock::Clock;
+use belay_config::{Consolidation, ConsolidationMode};
 use belay_execute_steps::{
     Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step,
 };
 use belay_objects::Kind;
 use belay_plan::PlanOptions;
-use belay_planner::NextStep;
-use belay_plan_controller::resource::ConsolidationPlan;
-use belay_config::{Consolidation, ConsolidationMode};
-use belay_plan_controller::resource::{NAME, OBJECT};
+use belay_plan_controller::create::ensure;
 use belay_plan_controller::execution::RefusedNodePool;
+use belay_plan_controller::options::plan_options;
+use belay_plan_controller::resource::ConsolidationPlan;
+use belay_plan_controller::resource::{NAME, OBJECT};
+use belay_planner::NextStep;
 use kube::Api;
 use kube::api::Patch;
 use serde_json::json;
@@ -55,8 +56,8 @@ pub use self::clearance::Evaluation;
 use self::drain::DrainLoop;
 use self::unscheduled::UnscheduledPods;
 use belay_controllers::Shared;
-use belay_plan_controller::busy_pods::BusyPods;
 use belay_plan_controller::Planner;
+use belay_plan_controller::busy_pods::BusyPods;
 
 /// Poll interval for a command in progress. Most polls read only a few single objects.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,6 +85,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// The controller that executes consolidation commands.
 pub struct Controller {
     shared: Shared,
+    metrics: CommandMetrics,
     planner: Planner,
     busy_pods: BusyPods,
     options: PlanOptions,
@@ -132,15 +134,17 @@ impl Requeue {
 impl Controller {
     pub fn new(
         shared: Shared,
+        metrics: CommandMetrics,
         planner: Planner,
         config: &Consolidation,
         busy_pods: BusyPods,
     ) -> Self {
         Self {
             shared,
+            metrics,
             planner,
             busy_pods,
-            options: config.options(),
+            options: plan_options(config),
             executes: config.mode == ConsolidationMode::Execute,
             steers: config.steers_pods(),
             max_concurrent: config.max_concurrent,
@@ -160,6 +164,7 @@ impl Controller {
         Box::pin(async move {
             let drain_loop = DrainLoop {
                 shared: self.shared.clone(),
+                metrics: self.metrics.clone(),
                 planner: self.planner.clone(),
                 options: self.options.clone(),
                 unscheduled: self.unscheduled.clone(),
@@ -228,7 +233,7 @@ impl Controller {
     /// Passes the running commands to the metrics and to the drain loop.
     fn set_running(&self, executions: Vec<Execution>) {
         let oldest_step = executions.iter().map(|execution| execution.since).min();
-        self.shared.metrics.oldest_step_started(oldest_step);
+        self.metrics.oldest_step_started(oldest_step);
         self.running.send_replace(executions);
     }
 
@@ -406,7 +411,7 @@ impl Controller {
         let delay = self.write(&observed, &actions).await?;
 
         for pool in &pools {
-            self.shared.metrics.command_started(pool, has_replacements);
+            self.metrics.command_started(pool, has_replacements);
         }
         Ok(delay)
     }
@@ -509,10 +514,10 @@ impl Controller {
             return Ok(());
         }
 
-        let is_change = self.shared.applier.perform_command_action(action).await?;
+        let is_change = writes::perform_as_leader(&self.shared, action).await?;
         if is_change {
             has_changed.store(true, Ordering::Relaxed);
-            record_metrics(&self.shared, action);
+            record_metrics(&self.metrics, action);
             if let Some(executions) = action.recorded() {
                 self.set_running(executions);
             }
@@ -539,7 +544,7 @@ impl Controller {
         let unplanned = observe::unplanned_node_claims(&self.planner, finished).await;
         if !unplanned.is_empty() {
             tracing::info!(node_claims = ?unplanned, "Karpenter launched unplanned nodes during a consolidation");
-            self.shared.metrics.unplanned_nodes(unplanned.len());
+            self.metrics.unplanned_nodes(unplanned.len());
         }
 
         let is_completed = finished.step == Step::Deleting;
@@ -547,7 +552,7 @@ impl Controller {
             && let Some(savings) = &finished.savings_per_hour
             && let Ok(savings) = savings.parse()
         {
-            self.shared.metrics.command_completed(savings);
+            self.metrics.command_completed(savings);
         }
 
         self.pool_rotation
@@ -582,15 +587,15 @@ fn removes_command(action: &Action) -> bool {
     )
 }
 
-fn record_metrics(shared: &Shared, action: &Action) {
+fn record_metrics(metrics: &CommandMetrics, action: &Action) {
     match action {
-        Action::DeleteSource { .. } => shared.metrics.node_deleted(),
+        Action::DeleteSource { .. } => metrics.node_deleted(),
         Action::Record {
             execution: Some(execution),
             ..
         } if execution.step == Step::Withdrawing => {
             if let Some(withdrawal) = &execution.withdrawal {
-                shared.metrics.command_withdrawn(withdrawal.reason);
+                metrics.command_withdrawn(withdrawal.reason);
             }
         }
         _ => {}

@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use belay_client::call::{get_as, read};
 use belay_execute_steps::{NodeClaimView, NodeView, ObservedState, PodView};
 use belay_holds::view::ObjectRef;
 use belay_kube_rules::annotations::REPLACEMENT_FINISHED;
@@ -18,36 +19,15 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client};
-use serde::de::DeserializeOwned;
 
-use belay_client::call::{ApplyError, with_timeout};
-use belay_client::connection::{node_claims, node_pools, nodes};
-use belay_client::clock::Clock;
 use belay_cache::project::object_ref;
 use belay_cache::project::removers::pod_controller;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::clock::Clock;
+use belay_client::connection::{node_claims, node_pools, nodes};
 
 /// The field selector for the pods that have no node.
 pub const UNSCHEDULED: &str = "spec.nodeName=,status.phase=Pending";
-
-/// Converts an object to the type that the planner uses.
-pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
-    serde_json::to_string(object)
-        .and_then(|json| serde_json::from_str(&json))
-        .map_err(kube::Error::SerdeError)
-}
-
-/// Reads an object, and converts it with [`read`]. Returns `None` if it does not exist. Errors include `description`.
-pub(super) async fn get_as<T: DeserializeOwned>(
-    api: &Api<DynamicObject>,
-    name: &str,
-    description: String,
-) -> Result<Option<T>, ApplyError> {
-    let get = async {
-        let object = api.get_opt(name).await?;
-        object.as_ref().map(read).transpose()
-    };
-    with_timeout(description, get).await
-}
 
 /// Returns the state that the plan records, without other objects. `id` selects the command to decide on.
 pub fn recorded_state(plan: Option<&ConsolidationPlan>, id: Option<&str>) -> ObservedState {

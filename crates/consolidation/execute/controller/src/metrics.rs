@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use strum::IntoEnumIterator as _;
 
-use belay_metrics::{Metrics, register};
+use belay_metrics::register;
 
 /// Labels of a started command. `consolidation.executeNodePools` bounds the number of pools.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -34,8 +34,9 @@ impl From<Reason> for WithdrawalLabels {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct Commands {
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct CommandMetrics {
     started: Family<CommandLabels, Counter>,
     withdrawn: Family<WithdrawalLabels, Counter>,
     deleted: Counter,
@@ -45,8 +46,8 @@ pub(super) struct Commands {
     evicted: Counter,
 }
 
-impl Commands {
-    pub(super) fn register(registry: &mut Registry) -> Self {
+impl CommandMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
         let commands = Self {
             started: register(
                 registry,
@@ -94,50 +95,47 @@ impl Commands {
         }
         commands
     }
-}
 
-impl Metrics {
     /// Counts a started command that removes nodes from this pool. `replaces` means that it also adds nodes.
     pub fn command_started(&self, node_pool: &str, replaces: bool) {
         let labels = CommandLabels {
             node_pool: node_pool.to_owned(),
             decision: if replaces { "Replace" } else { "Delete" },
         };
-        self.commands.started.get_or_create(&labels).inc();
+        self.started.get_or_create(&labels).inc();
     }
 
     /// Counts a withdrawn command.
     pub fn command_withdrawn(&self, reason: Reason) {
-        self.commands.withdrawn.get_or_create(&reason.into()).inc();
+        self.withdrawn.get_or_create(&reason.into()).inc();
     }
 
     /// Counts a NodeClaim that a command deleted.
     pub fn node_deleted(&self) {
-        self.commands.deleted.inc();
+        self.deleted.inc();
     }
 
     /// Adds the savings of a completed command. Ignores negative and non-finite values, which would corrupt the counter.
     pub fn command_completed(&self, savings_per_hour: f64) {
         if savings_per_hour.is_finite() && savings_per_hour > 0.0 {
-            self.commands.savings.inc_by(savings_per_hour);
+            self.savings.inc_by(savings_per_hour);
         }
     }
 
     /// Sets when the oldest current step started. `None` if no command is running or this replica is not the leader.
     pub fn oldest_step_started(&self, since: Option<Timestamp>) {
-        self.commands
-            .step_started
+        self.step_started
             .set(since.map_or(0.0, |since| since.as_second() as f64));
     }
 
     /// Counts nodes that Karpenter launched during a command that did not include them.
     pub fn unplanned_nodes(&self, count: usize) {
-        self.commands.unplanned.inc_by(count as u64);
+        self.unplanned.inc_by(count as u64);
     }
 
     /// Counts a pod that Belay evicted for a command.
     pub fn pod_evicted(&self) {
-        self.commands.evicted.inc();
+        self.evicted.inc();
     }
 }
 

@@ -6,17 +6,20 @@
 
 use std::collections::BTreeMap;
 
+use crate::live::{
+    check_replacement_pods, claim_view, is_evictable, live_claim, live_node, node_view,
+    nominated_pods, pod_view, recorded_state,
+};
 use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
-use crate::live::{check_replacement_pods, claim_view, is_evictable, live_claim, live_node, node_view, nominated_pods, pod_view, recorded_state};
 use belay_execute_steps::{
     Execution, NodeClaimView, NodeView, ObservedState, PodMove, PodView, Source, Step,
 };
 use belay_kube_rules::labels::REPLACEMENT;
 use belay_kube_rules::node_pool::KARPENTER;
 use belay_objects::{Kind, Meta, Object, Pod};
-use belay_planner::OtherSteps;
 use belay_plan_controller::resource::ConsolidationPlan;
+use belay_planner::OtherSteps;
 use kube::Client;
 
 use belay_plan_controller::{MAX_MOVES_BYTES, Planner};

@@ -12,9 +12,9 @@ use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use serde::Deserialize;
 
-use belay_client::call::{get_as, read};
 use crate::live::live_pods;
 use belay_client::call::{ApplyError, with_timeout};
+use belay_client::call::{get_as, read};
 
 /// The objects that decide the admission and the template of the replacements for some pods.
 #[derive(Default)]

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use belay_client::call::ApplyError;
 use crate::live::pod_view;
 use crate::recreation::{ReplacementInputs, desired_pods, replacement_inputs};
+use belay_client::call::ApplyError;
 use belay_execute_steps::{Evicted, Execution, PodView, Shortfall};
 use belay_kube_rules::PodPhase;
 use belay_objects::{Object, Workload};

@@ -8,30 +8,35 @@
 //! If that read fails, the Binding of a pod that is named like a steered workload is denied for a few seconds. If any other
 //! input is malformed or unknown, the Binding is allowed.
 
+pub mod cache;
 #[cfg(test)]
 mod tests;
-pub mod cache;
 use std::time::Duration;
 
 use belay_execute_steps::{PodView, SteeredWorkloads};
 use belay_kube_rules::Moment;
+use belay_webhook::Handler;
+use futures::future::BoxFuture;
 use kube::Client;
 use tokio::sync::Semaphore;
 use webhook_server::LogThrottle;
 
+use crate::live::live_pod;
+use crate::steering::cache::SteeringCache;
+use belay_cache::live::pods::READ_TIMEOUT;
 use belay_webhook::Handlers;
 use belay_webhook::binding::{Binding, MAX_CONCURRENT_READS};
 use belay_webhook::memory::{PodMemory, StaleSince};
 use belay_webhook::review::{AdmissionResponse, Denial, Request};
-use crate::steering::cache::SteeringCache;
-use crate::live::live_pod;
-use belay_cache::live::pods::READ_TIMEOUT;
+
+/// The path for pod bindings while a consolidation command steers pods.
+pub const STEERING_PATH: &str = "/validate/steering";
 
 /// Throttles the log of failed reads, because every binding in a steered namespace can fail.
 static FAILED_READ_LOG: LogThrottle = LogThrottle::new();
 
-/// The state of the steering endpoint.
-pub struct SteeringState {
+/// The handler of [`STEERING_PATH`].
+pub struct SteeringHandler {
     cache: SteeringCache,
     client: Client,
     reads: Semaphore,
@@ -40,8 +45,8 @@ pub struct SteeringState {
     unread: PodMemory<StaleSince>,
 }
 
-impl SteeringState {
-    /// Creates the state. `client` reads pods, and must belong to the runtime that serves requests.
+impl SteeringHandler {
+    /// Creates the handler. `client` reads pods, and must belong to the runtime that serves requests.
     pub fn new(cache: SteeringCache, client: Client) -> Self {
         Self {
             cache,
@@ -89,17 +94,31 @@ impl SteeringState {
     }
 }
 
-/// Handles the review of a Binding.
-pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    AdmissionResponse {
-        denial: denial(handlers, request).await,
-        ..AdmissionResponse::default()
+impl Handler for SteeringHandler {
+    fn path(&self) -> &'static str {
+        STEERING_PATH
+    }
+
+    fn answer<'a>(
+        &'a self,
+        handlers: &'a Handlers,
+        request: &'a Request<'_>,
+    ) -> BoxFuture<'a, AdmissionResponse> {
+        Box::pin(async move {
+            AdmissionResponse {
+                denial: denial(self, handlers, request).await,
+                ..AdmissionResponse::default()
+            }
+        })
     }
 }
 
 /// Returns the denial of a Binding, or `None` to allow it.
-async fn denial(handlers: &Handlers, request: &Request<'_>) -> Option<Denial> {
-    let state = handlers.steering.as_ref()?;
+async fn denial(
+    state: &SteeringHandler,
+    handlers: &Handlers,
+    request: &Request<'_>,
+) -> Option<Denial> {
     let namespace = request.namespace.as_deref()?;
     let name = request.name.as_deref()?;
     let workloads = state.cache.current()?;

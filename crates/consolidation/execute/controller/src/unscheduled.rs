@@ -8,10 +8,10 @@ use kube::runtime::watcher;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use belay_controllers::Shared;
 use crate::live::{UNSCHEDULED, all_pods, read_pod};
 use belay_client::watch;
 use belay_client::watch::{Health, Sink};
+use belay_controllers::Shared;
 
 /// The name of the watch in logs and metrics.
 const KIND: &str = "UnscheduledPod";
@@ -31,7 +31,7 @@ impl UnscheduledPods {
 
     /// Fills the cache until `work` ends.
     pub(super) async fn watch_during(&self, shared: &Shared, work: impl Future<Output = ()>) {
-        let health = Health::new(KIND, shared.metrics.watch_failing(KIND.into()));
+        let health = Health::new(KIND, shared.metrics.watches.failing(KIND.into()));
         let config = watcher::Config::default().fields(UNSCHEDULED);
         let api = all_pods(&shared.client);
         let never = CancellationToken::new();

@@ -11,6 +11,7 @@ use belay_execute_steps::{
 use belay_kube_rules::labels::KARPENTER_INITIALIZED;
 use belay_objects::{Kind, Object};
 use belay_plan::{HourlyPrice, PlanOptions};
+use belay_plan_controller::exclusions::namespace_exclusions;
 use belay_planner::{
     ExpectedReplacement, InvalidCommand, NodeClaimNeeds, Placement, StartedStep, ValidationFailure,
     disregard_taint, place, unread_for_commands, validate,
@@ -43,7 +44,7 @@ impl Controller {
         }
 
         let busy_pods = self.busy_pods.clone();
-        let namespace_exclusions = self.shared.settings.load().namespace_exclusions.clone();
+        let namespace_exclusions = namespace_exclusions(&self.shared.settings.load());
         let options = self.options.clone();
         Some(move || PlanOptions {
             busy_pods: busy_pods.list(),

@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use belay_controllers::Shared;
 use belay_execute_steps::{Action, added_do_not_disrupt};
 use belay_holds::view::ObjectRef;
 use belay_kube_rules::annotations::REPLACEMENT_FINISHED;
@@ -15,12 +16,11 @@ use kube::api::{DeleteParams, DynamicObject, Patch};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use belay_client::call::{belay_post_params, delete_params_for_uid};
-use belay_writes::Applier;
 use belay_client::call::{ApplyError, belay_patch_params, delete_params_if_unchanged};
+use belay_client::call::{belay_post_params, delete_params_for_uid};
 use belay_client::connection::{node_claims, nodes};
-use belay_plan_controller::resource::ConsolidationPlan;
 use belay_plan_controller::execution::status_patch;
+use belay_plan_controller::resource::ConsolidationPlan;
 
 /// The HTTP status codes with which admission denies a change of labels.
 const DENIAL_CODES: [u16; 3] = [400, 403, 422];
@@ -73,22 +73,23 @@ pub async fn perform_in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
     rejection.map_or(Ok(()), Err)
 }
 
-impl Applier {
-    /// Performs one action of a command. Returns whether the API server accepted a write.
-    pub async fn perform_command_action(&self, action: &Action) -> Result<bool, ApplyError> {
-        let (kind, name) = target(action);
-        let (metric_kind, object) = match action {
-            Action::Record { .. } => ("ConsolidationPlanStatus", format!("{kind} {name}")),
-            Action::Evict(pod) => ("PodEviction", format!("Pod {}/{name}", pod.namespace)),
-            Action::Nominate { pod, .. } | Action::ClearNomination(pod) => {
-                ("PodStatus", format!("Pod {}/{name}", pod.namespace))
-            }
-            _ => (kind, format!("{kind} {name}")),
-        };
+/// Performs one action of a command, with the checks and limits of the applier. Returns whether the API server accepted a write.
+pub(crate) async fn perform_as_leader(
+    shared: &Shared,
+    action: &Action,
+) -> Result<bool, ApplyError> {
+    let (kind, name) = target(action);
+    let (metric_kind, object) = match action {
+        Action::Record { .. } => ("ConsolidationPlanStatus", format!("{kind} {name}")),
+        Action::Evict(pod) => ("PodEviction", format!("Pod {}/{name}", pod.namespace)),
+        Action::Nominate { pod, .. } | Action::ClearNomination(pod) => {
+            ("PodStatus", format!("Pod {}/{name}", pod.namespace))
+        }
+        _ => (kind, format!("{kind} {name}")),
+    };
 
-        self.write(metric_kind, object, perform(&self.client, action))
-            .await
-    }
+    let write = perform(&shared.client, action);
+    shared.applier.write(metric_kind, object, write).await
 }
 
 /// Performs one action, ignoring Events. Returns whether the API server accepted a write.
@@ -115,8 +116,8 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             delete_node_claim(client, &claim.name, &delete_params_if_unchanged(claim)).await
         }
         Action::Evict(pod) => {
-            let response = belay_writes::pods::evict(client, pod, None).await?;
-            Ok(matches!(response, belay_writes::pods::EvictionResponse::Accepted))
+            let response = belay_writes::evict(client, pod, None).await?;
+            Ok(matches!(response, belay_writes::EvictionResponse::Accepted))
         }
         Action::Nominate { pod, node } => {
             let metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });

@@ -1,16 +1,18 @@
+use belay_metrics::Metrics;
 use belay_plan::{Change, HourlyPrice};
 
 use super::*;
 
 #[test]
 fn pools_beyond_the_first_hundred_share_one_series() {
-    let metrics = Metrics::default();
+    let registry = Metrics::default();
+    let metrics = registry.register(PlanMetrics::register);
     metrics.pools_chosen(
         &(0..MAX_POOLS + 20)
             .map(|number| format!("pool-{number}"))
             .collect::<Vec<_>>(),
     );
-    let text = metrics.encode().unwrap();
+    let text = registry.encode().unwrap();
     assert_eq!(
         text.lines()
             .filter(|line| line.starts_with("belay_plan_pools_chosen_total"))
@@ -52,10 +54,11 @@ fn leader_reports_the_savings_of_the_commands_and_of_the_target() {
         savings_per_hour: 0.384,
         ..PoolSummary::default()
     };
-    let metrics = Metrics::default();
+    let registry = Metrics::default();
+    let metrics = registry.register(PlanMetrics::register);
     metrics.published(&plan, &target, &[("general".to_owned(), pool)].into());
     let sample = |name: &str| {
-        let text = metrics.encode().unwrap();
+        let text = registry.encode().unwrap();
         text.lines()
             .find(|line| line.starts_with(name))
             .map(|line| line.rsplit(' ').next().unwrap().to_owned())

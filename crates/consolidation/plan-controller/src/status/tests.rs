@@ -1,9 +1,9 @@
+use crate::resource::ConsolidationPlanStatus;
 use belay_messages::{Reason, Unread, Warning};
 use belay_plan::{
     BlockerReport, Change, CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Move,
     NewNodeReport, NodeVerdict, Obstacle, PlanVerdict, Prices, Step, Target,
 };
-use crate::resource::ConsolidationPlanStatus;
 use serde_json::json;
 
 use super::*;

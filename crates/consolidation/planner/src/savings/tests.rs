@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use belay_messages::{Reason, WarningReason};
 use belay_objects::SettingStyle;
+use belay_plan::MinSavings;
 use belay_plan::{HourlyPrice, PlanVerdict};
 use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::{Scene, now};
@@ -503,7 +504,7 @@ fn blocker_savings_exclude_nodes_that_remain_blocked_or_receive_pods() {
 #[test]
 fn minimum_savings_are_a_blocker_that_does_not_affect_karpenter() {
     let options = PlanOptions {
-        min_savings: "50".parse().unwrap(),
+        min_savings: MinSavings::PerHour(50.0),
         ..PlanOptions::default()
     };
     let savings = run_with(&pool(&json!({}), 2, "1"), &options);
@@ -523,7 +524,7 @@ fn minimum_savings_are_a_blocker_that_does_not_affect_karpenter() {
 #[test]
 fn messages_name_flags_or_helm_values() {
     let options = PlanOptions {
-        min_savings: "50".parse().unwrap(),
+        min_savings: MinSavings::PerHour(50.0),
         ..PlanOptions::default()
     };
     let table = [
@@ -598,17 +599,32 @@ fn steps_that_save_less_than_the_minimum_are_dropped() {
             .offer("m4", 4, 0.1, &["a"])
             .offer("m2", 2, 0.09, &["a"]);
     let cases = [
-        (&empty, "0.3", Search::Full, "0.1000"),
-        (&empty, "0.31", Search::Full, "0.4000"),
-        (&in_use, "0.1", Search::Full, "0.1000"),
-        (&in_use, "0.11", Search::Full, "0.2000"),
-        (&in_use, "0.11", Search::Prefixes, "0.1000"),
-        (&replaceable, "10%", Search::Full, "0.0900"),
-        (&replaceable, "11%", Search::Full, "0.1000"),
+        (&empty, MinSavings::PerHour(0.3), Search::Full, "0.1000"),
+        (&empty, MinSavings::PerHour(0.31), Search::Full, "0.4000"),
+        (&in_use, MinSavings::PerHour(0.1), Search::Full, "0.1000"),
+        (&in_use, MinSavings::PerHour(0.11), Search::Full, "0.2000"),
+        (
+            &in_use,
+            MinSavings::PerHour(0.11),
+            Search::Prefixes,
+            "0.1000",
+        ),
+        (
+            &replaceable,
+            MinSavings::Percent(10.0),
+            Search::Full,
+            "0.0900",
+        ),
+        (
+            &replaceable,
+            MinSavings::Percent(11.0),
+            Search::Full,
+            "0.1000",
+        ),
     ];
     for (scene, minimum, search, cost) in cases {
         let options = PlanOptions {
-            min_savings: minimum.parse().unwrap(),
+            min_savings: minimum,
             search,
             ..PlanOptions::default()
         };
@@ -619,7 +635,7 @@ fn steps_that_save_less_than_the_minimum_are_dropped() {
                 .after
                 .to_string(),
             cost,
-            "{minimum} with {search:?}"
+            "{minimum:?} with {search:?}"
         );
     }
 }

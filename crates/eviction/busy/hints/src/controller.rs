@@ -23,19 +23,19 @@ use kube::Api;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use belay_cache::index::{BusyFacts, PodKey};
+use belay_cache::project;
+use belay_cache::project::object_ref;
+use belay_cache::rule_health::RuleHealth;
+use belay_client::call::{ApplyError, with_timeout};
+use belay_client::clock::Clock;
+use belay_client::watch::{settled, synced};
+use belay_config::RuleSelector;
 use belay_controllers::queue;
 use belay_controllers::queue::{PendingWrites, RETRY, Reconciler};
 use belay_controllers::uncached;
 use belay_controllers::uncached::UncachedPod;
 use belay_controllers::{OwnPod, Shared};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_cache::index::{BusyFacts, PodKey};
-use belay_client::clock::Clock;
-use belay_cache::project;
-use belay_cache::project::object_ref;
-use belay_cache::rule_health::RuleHealth;
-use belay_client::watch::{settled, synced};
-use belay_config::RuleSelector;
 
 /// Requeue delay for a pod whose rule's inputs cannot be watched. The watch retries every few seconds and enqueues the
 /// pod when it recovers.

@@ -11,27 +11,50 @@ use std::collections::BTreeMap;
 use belay_busy_rules::{StateInputs, create};
 use belay_holds::lifecycle;
 use belay_holds::ownership::Key;
+use belay_webhook::Handler;
+use belay_webhook::pods::has_annotation_capacity;
+use futures::future::BoxFuture;
 use json_patch::AddOperation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use serde_json::json;
 
+use belay_cache::project;
+use belay_cache::project::busy::MIRROR_ANNOTATION;
 use belay_webhook::Handlers;
 use belay_webhook::pods::{add_to_metadata, encode};
 use belay_webhook::review::{AdmissionResponse, Request};
-use belay_cache::project;
-use belay_cache::project::busy::MIRROR_ANNOTATION;
 
-/// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
-/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
-const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
+/// The path for creations of pods that busy rules select.
+pub const BUSY_PATH: &str = "/mutate/busy";
+
+/// The handler of [`BUSY_PATH`].
+pub struct HintHandler;
+
+impl Handler for HintHandler {
+    fn path(&self) -> &'static str {
+        BUSY_PATH
+    }
+
+    fn answer<'a>(
+        &'a self,
+        handlers: &'a Handlers,
+        request: &'a Request<'_>,
+    ) -> BoxFuture<'a, AdmissionResponse> {
+        Box::pin(async move { answer(handlers, request) })
+    }
+
+    fn evaluates_rules(&self) -> bool {
+        true
+    }
+}
 
 /// Handles the review of a pod creation.
-pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
     let Some(pod) = parse_pod(request) else {
         return AdmissionResponse::default();
     };
-    let Some(rule_index) = matching_rule(handlers, &pod.metadata) else {
+    let Some(rule_index) = handlers.matching_rule(&pod.metadata) else {
         return AdmissionResponse::default();
     };
 
@@ -59,21 +82,6 @@ pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
         patch: encode(operations),
         ..AdmissionResponse::default()
     }
-}
-
-/// Returns the index of the first busy rule that selects the pod. No rule selects a pod in an excluded namespace.
-pub(super) fn matching_rule(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> {
-    let namespace = pod.namespace.as_ref()?;
-    if handlers.settings.load().rules.excludes(namespace) {
-        return None;
-    }
-
-    let no_labels = BTreeMap::new();
-    let labels = pod.labels.as_ref().unwrap_or(&no_labels);
-    handlers
-        .rule_selectors
-        .iter()
-        .position(|selector| selector.matches(namespace, labels))
 }
 
 /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`, if the API server supports responders
@@ -121,17 +129,6 @@ fn initial_hints(
         create::first_hints(rule, &StateInputs::new(&pod, owner), now)
     });
     Some(hints)
-}
-
-/// Returns whether Belay can add its annotations without exceeding the API server's size limit.
-pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
-    let existing_bytes: usize = meta
-        .annotations
-        .iter()
-        .flatten()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
-    existing_bytes <= MAX_EXISTING_ANNOTATION_BYTES
 }
 
 /// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.

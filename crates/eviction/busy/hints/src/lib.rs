@@ -1,2 +1,2 @@
-pub mod handler;
 pub mod controller;
+pub mod handler;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use belay_config::DefaultPolicy;
 use belay_holds::node_removal::NodeRemoval;
 use belay_holds::order::Group;
 use belay_holds::pinned::AwaitedNeighbor;
 use belay_holds::policy::is_opted_out;
 use belay_holds::view::PodView;
 use belay_holds::view::hold::{HoldView, Outcome};
-use belay_config::DefaultPolicy;
 use jiff::Timestamp;
 
 use super::changes::Affected;

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use belay_config::DefaultPolicy;
 use belay_holds::new_pod::NewPod;
 use belay_holds::node_affinity::{self, HandoverState};
 use belay_holds::pre_stop;
 use belay_holds::view::hold::Phase;
-use belay_config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 
 use super::changes::{Affected, Indexed};

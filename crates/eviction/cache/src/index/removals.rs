@@ -1,9 +1,9 @@
 //! Detects that a ready pod is removed. A reconcile could miss that, because the pod can be gone within a second.
 
+use belay_config::DefaultPolicy;
 use belay_holds::hold::unprotected::{self, PodRemoval, Verdict};
 use belay_holds::hold::{Facts, Rules};
 use belay_holds::view::PodView;
-use belay_config::DefaultPolicy;
 use jiff::Timestamp;
 
 use super::{Index, State, get};

@@ -13,8 +13,8 @@ use super::{
     Index, PodKey, Policy, State, WorkloadKey, add_to_set, get, insert, remove, remove_from_set,
 };
 use crate::LIST_BATCH_SIZE;
-use belay_client::clock::Clock;
 use crate::project::rollout::Rollout;
+use belay_client::clock::Clock;
 use belay_client::watch::Sink;
 
 /// A sink that feeds one kind of view into the cache.

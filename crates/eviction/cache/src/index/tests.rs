@@ -16,9 +16,9 @@ use serde_json::json;
 use super::*;
 use crate::project;
 use crate::project::autoscaler::Autoscaler;
+use crate::subset::DeploymentSubset;
 use crate::testing;
 use belay_client::watch::Sink;
-use crate::subset::DeploymentSubset;
 
 #[derive(Clone, Debug)]
 #[expect(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_busy_rules::Rule;
+use belay_config::DefaultPolicy;
 use belay_holds::handover::Workload;
 use belay_holds::handover::last_pod;
 use belay_holds::hold::Facts;
@@ -18,7 +19,6 @@ use belay_holds::view::{
 };
 use belay_holds::{drain, policy_status};
 use belay_kube_rules::workload::{Parent, ParentKind};
-use belay_config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};

@@ -16,8 +16,8 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::capacity::{Exclusion, UpcomingNodes, capacity};
 use super::permissions::unless_forbidden;
-use belay_client::call::{ApplyError, with_timeout};
 use crate::project::removers::{budget_selector, budget_status};
+use belay_client::call::{ApplyError, with_timeout};
 
 /// The Events with which Karpenter (`pkg/controllers/provisioning/scheduling/events.go`) and Cluster Autoscaler
 /// (`processors/status/eventing_scale_up_processor.go`) report that they add a node for a pod.

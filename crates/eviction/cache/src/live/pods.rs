@@ -21,11 +21,11 @@ use kube::core::ApiResource;
 use kube::{Api, Client};
 use serde_json::Value;
 
-use belay_client::connection::describe;
 use crate::project;
 use crate::project::busy::OwnerFields;
-use belay_client::watch::discovery::Resources;
 use crate::subset::PodSubset;
+use belay_client::connection::describe;
+use belay_client::watch::discovery::Resources;
 
 /// The total time limit for the live reads of one admission request. It is longer than a healthy API server needs for
 /// two small reads, and shorter than [`request_timeout`](webhook_server::Options::request_timeout), after which the

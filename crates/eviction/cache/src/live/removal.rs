@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::pods::LiveReader;
 use crate::index::Index;
-use belay_client::clock::Clock;
 use crate::project;
 use crate::settings::Settings;
 use crate::subset::NodeSubset;
+use belay_client::clock::Clock;
 
 /// How long a request waits for the cache. It leaves time for the other live reads of the request.
 const CACHE_WAIT: Duration = Duration::from_millis(200);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use belay_holds::view::GroupKind;
 use belay_config::Schemas;
+use belay_holds::view::GroupKind;
 use kube::Client;
 use serde_json::Value;
 use tokio::time::Instant;

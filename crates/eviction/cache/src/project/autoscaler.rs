@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use belay_holds::view::GroupKind;
 use belay_holds::view::{AutoscalerView, ScalerKind, WorkloadKind, surge};
 use belay_kube_rules::annotations::{KEDA_PAUSED, KEDA_PAUSED_REPLICAS};
 use belay_kube_rules::api_versions::APPS_V1;
@@ -135,6 +136,11 @@ fn target_name(spec: &ScalerSpec, default_version: &str) -> Option<String> {
         return None;
     }
     Some(kind.qualified(&target.name).into_owned())
+}
+
+/// Returns the kind of KEDA's ScaledObject.
+pub fn scaled_object_kind() -> GroupKind {
+    GroupKind::new("keda.sh", "ScaledObject")
 }
 
 /// Projects a ScaledObject of `keda.sh/v1alpha1`. One with a malformed spec governs no workload.

@@ -4,8 +4,6 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use belay_cost_ranking::NodeFacts;
-use belay_cost_ranking::cluster::{KnownPod, Labels};
 use belay_holds::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
 
@@ -61,42 +59,28 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
     }
 }
 
-/// An interner for the values that pods, nodes and ReplicaSets share: node names, namespaces, ReplicaSet UIDs, template
-/// hashes and labels.
+/// An interner for the values that pods, nodes and ReplicaSets share: node names, namespaces, ReplicaSet UIDs and template
+/// hashes.
 ///
 /// A pod can be in two caches, and about 30 pods refer to each node. Values are interned as soon as an object is
 /// projected. Otherwise a list of the whole cluster would need memory for every duplicate.
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: InternSet<str>,
-    labels: InternSet<Labels>,
 }
 
 impl Interner {
-    /// Interns a pod's values in one or both of its cached views.
-    pub fn pod(&self, mut view: Option<&mut PodView>, known: Option<&mut KnownPod>) {
-        if let Some(view) = &mut view {
-            self.texts.intern_in_place(&mut view.namespace);
-            self.texts.intern_if_set(view.node.as_mut());
-            self.texts.intern_if_set(view.replica_set.as_mut());
-            self.texts.intern_if_set(view.template_hash.as_mut());
-        }
+    /// Returns the shared copy of a text.
+    pub fn text(&self, text: &Arc<str>) -> Arc<str> {
+        self.texts.intern(text)
+    }
 
-        let Some(known) = known else { return };
-        self.labels.intern_in_place(&mut known.labels);
-
-        let pod = &mut known.pod;
-        if let Some(view) = view {
-            pod.namespace = Arc::clone(&view.namespace);
-            pod.name = Arc::clone(&view.name);
-            pod.uid = Arc::clone(&view.uid);
-            pod.node.clone_from(&view.node);
-        } else {
-            self.texts.intern_in_place(&mut pod.namespace);
-            self.texts.intern_if_set(pod.node.as_mut());
-        }
-        // The deletion cost view can omit the owner, so do not copy it from the other view.
-        self.texts.intern_if_set(pod.set.as_mut());
+    /// Interns the values that a pod shares with others.
+    pub fn pod(&self, view: &mut PodView) {
+        self.texts.intern_in_place(&mut view.namespace);
+        self.texts.intern_if_set(view.node.as_mut());
+        self.texts.intern_if_set(view.replica_set.as_mut());
+        self.texts.intern_if_set(view.template_hash.as_mut());
     }
 
     /// Interns a node's name, which its pods repeat.
@@ -104,25 +88,10 @@ impl Interner {
         self.texts.intern_in_place(&mut view.name);
     }
 
-    /// Interns a node's name and labels. Shared keys stay in the CPU cache, which speeds up finding a pod's zone.
-    pub fn node_facts(&self, facts: &mut NodeFacts) {
-        self.node(&mut facts.node);
-        let labels = facts
-            .topology
-            .iter()
-            .map(|(key, value)| (self.texts.intern(key), self.texts.intern(value)));
-        facts.topology = Arc::new(labels.collect());
-    }
-
     /// Interns a ReplicaSet's UID and template hash, which its pods repeat.
     pub fn replica_set(&self, view: &mut ReplicaSetView) {
-        self.replica_set_uid(&mut view.uid);
+        self.texts.intern_in_place(&mut view.uid);
         self.texts.intern_if_set(view.template_hash.as_mut());
-    }
-
-    /// Interns a ReplicaSet's UID, which its pods repeat.
-    pub fn replica_set_uid(&self, uid: &mut Arc<str>) {
-        self.texts.intern_in_place(uid);
     }
 }
 

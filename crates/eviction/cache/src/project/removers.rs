@@ -93,12 +93,12 @@ pub fn budgets(pod: &PodSubset, budgets: &[PodDisruptionBudget]) -> Vec<PodBudge
 }
 
 /// Returns a budget's selector, or `None` if the budget selects no pod.
-pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> {
+pub fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> {
     let selector = budget.spec.as_ref()?.selector.clone()?;
     Selector::try_from(selector).ok()
 }
 
-pub(crate) fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
+pub fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
     let policy = budget
         .spec
         .as_ref()

@@ -16,56 +16,6 @@ webhookConfigurations: {{validating: belay, mutating: belay}}
 }
 
 #[test]
-fn omitted_keys_use_documented_defaults() {
-    let documented = parse(
-        "deletionCost:
-  enabled: false
-  maxNodes: 50
-  nodePools: []
-  spreadZones: false
-  settlePeriod: 5m
-  standDownPeriod: 10m
-  writesPerSecond: 10",
-    )
-    .unwrap();
-    for keys in ["", "deletionCost: {}", "deletionCost: {enabled: false}"] {
-        assert_eq!(parse(keys).unwrap(), documented, "{keys:?}");
-    }
-    assert_eq!(
-        documented.options(),
-        Options::default(),
-        "same defaults as the decide crate"
-    );
-    assert_eq!(documented.initial_pause(), SignedDuration::from_mins(10));
-}
-
-#[test]
-fn every_key_is_copied_to_options() {
-    let costs = parse(
-        "deletionCost:
-  enabled: true
-  maxNodes: 7
-  nodePools: [spot, default]
-  spreadZones: true
-  settlePeriod: 90s
-  standDownPeriod: 1h30m
-  writesPerSecond: 3",
-    )
-    .unwrap();
-    assert!(costs.enabled);
-    assert_eq!(costs.writes_per_second, 3);
-    assert_eq!(costs.initial_pause(), SignedDuration::from_mins(90));
-    let pools = ["default", "spot"].into_iter().map(Into::into).collect();
-    let expected = Options {
-        max_nodes: 7,
-        pools: Some(pools),
-        span_zones: true,
-        settle: SignedDuration::from_secs(90),
-    };
-    assert_eq!(costs.options(), expected);
-}
-
-#[test]
 fn only_values_within_bounds_are_accepted() {
     let table: [(&str, &[&str], &[&str]); 4] = [
         ("maxNodes", &["1", "500"], &["0", "501", "-1", "many"]),

@@ -58,8 +58,5 @@ fn built_in_schemas_match_api_types() {
         .map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema)))
         .collect();
     let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
-    assert_generated(
-        "crates/eviction/config/src/schemas.json",
-        &expected,
-    );
+    assert_generated("crates/eviction/config/src/schemas.json", &expected);
 }

@@ -5,7 +5,6 @@ use serde_json::Value;
 use webhook_certs::Step;
 
 use super::*;
-use belay_cache::testing;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::discovery::Resources;
 use belay_testing::TempDir;

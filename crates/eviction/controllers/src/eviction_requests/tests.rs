@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::*;
 use belay_cache::index::{BusyPodSink, Index, IndexSink, Policy, PolicyTarget};
 use belay_cache::project;
+use belay_cache::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 use belay_cache::testing;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::Sink as _;
-use belay_cache::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 
 const RULES: &str = "
 - name: plain
@@ -146,7 +146,8 @@ async fn fixture(pod: Value) -> Fixture {
     let (rules, _) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
     let resources = api.resources(&[]).await;
-    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(&api, resources.clone(), None);
+    let (applier, leadership, metrics) =
+        belay_writes::testing::leading_applier(&api, resources.clone(), None);
     let shared = Shared {
         client: api.client.clone(),
         index,

@@ -13,10 +13,10 @@ use belay_holds::view::ScalerKind;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-use belay_client::call::ApplyError;
-use belay_writes::{describe_pod, scaler_display_name};
 use belay_cache::index::WorkloadKey;
 use belay_cache::project::truncate_message;
+use belay_client::call::ApplyError;
+use belay_writes::{describe_pod, scaler_display_name};
 
 /// The error for each workload whose last change was rejected.
 #[derive(Default)]

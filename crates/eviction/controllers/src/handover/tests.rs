@@ -11,10 +11,10 @@ use super::*;
 use belay_cache::index::{AutoscalerSink, Index, IndexSink};
 use belay_cache::project;
 use belay_cache::settings::Settings;
+use belay_cache::subset::{DeploymentSubset, ReplicaSetSubset};
 use belay_cache::testing;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::Sink as _;
-use belay_cache::subset::{DeploymentSubset, ReplicaSetSubset};
 
 const PODS: &str = "GET /api/v1/namespaces/shop/pods";
 const DEPLOYMENT: &str = "PATCH /apis/apps/v1/namespaces/shop/deployments/web";

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_client::call::ApplyError;
 use belay_cache::index::WorkloadKey;
+use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
 use belay_holds::action::Action;
 use belay_holds::policy::Mode;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use belay_client::call::{ApplyError, with_timeout};
 use belay_cache::index::Dirty;
+use belay_client::call::{ApplyError, with_timeout};
 use belay_client::watch::{Sink, Watches};
 use belay_objects::{PodSpec, ResourceQuota};
 use k8s_openapi::api::core::v1 as core;

@@ -5,7 +5,6 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use belay_cache::testing;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::discovery::Resources;
 
@@ -76,8 +75,11 @@ async fn fixture() -> Fixture {
     }));
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
-    let (applier, leadership, metrics) =
-        belay_writes::testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
+    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
+        &api,
+        Resources::default(),
+        Some("belay-controller-0"),
+    );
     let own_pod = OwnPod {
         namespace: "belay-system".into(),
         name: "belay-controller-0".into(),

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
-use belay_scheduler_input::node_fit::NodeProfile;
 use belay_messages::wording::list_at_most;
+use belay_scheduler_input::node_fit::NodeProfile;
 use jiff::SignedDuration;
 
 use super::context::Context;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use belay_forecast::WorkloadId;
-use belay_scheduler_input::node_fit::TargetQuery;
 use belay_holds::view::MAX_PENDING;
+use belay_scheduler_input::node_fit::TargetQuery;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

@@ -6,8 +6,8 @@ use anyhow::{Context as _, anyhow, ensure};
 use belay_client::clock::Clock;
 use belay_client::watch::discovery::Documents;
 use belay_forecast::{WorkloadId, duration};
-use belay_scheduler_input::progress::ProgressLine;
 use belay_forecast_input::pre_pull_pod::NAME_PREFIX;
+use belay_scheduler_input::progress::ProgressLine;
 use kube::Client;
 use tokio::time::Instant;
 

@@ -74,7 +74,7 @@ pub(super) struct Attachment {
 }
 
 pub(super) struct Model {
-    pub(super) now: Seconds,
+    pub now: Seconds,
     pub(super) nodes: Vec<ModelNode>,
     pub(super) pods: Vec<ModelPod>,
     pub(super) apps: Vec<App>,

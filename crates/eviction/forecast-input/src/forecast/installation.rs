@@ -4,6 +4,7 @@ use std::path::Path;
 
 use belay_cache::settings::Settings;
 use belay_cache::subset::selector;
+use belay_config::{Config, ConfigError, Schemas};
 use belay_forecast::BelayState;
 use belay_holds::probe::EVICTION_ENTRY;
 use belay_input::parsing::read_text;
@@ -11,7 +12,6 @@ use belay_input::{Cluster, RelatedKind, Source};
 use belay_kube_rules::labels::{is_ignored, is_protected};
 use belay_messages::{Warning, WarningReason};
 use belay_objects::{LabelSelector, Meta, Present, Webhook};
-use belay_config::{Config, ConfigError, Schemas};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
@@ -175,7 +175,7 @@ impl Installation {
     }
 
     /// Returns whether Belay is installed, or is assumed to be.
-    pub(crate) fn is_present(&self) -> bool {
+    pub fn is_present(&self) -> bool {
         self.state != BelayState::NotInstalled
     }
 

@@ -1,9 +1,9 @@
 //! Finds the StatefulSet pods that a busy rule holds for the other members. This needs no live cluster.
 
+use belay_config::MemberRules;
 use belay_forecast::{BusyHold, Facts, Workload};
 use belay_kube_rules::duration::saturating_seconds;
 use belay_objects::Pod;
-use belay_config::MemberRules;
 use jiff::Timestamp;
 
 use super::indexes::PodIndex;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use belay_cache::index::{Index, IndexSink};
 use belay_cache::project;
-use belay_client::watch::Sink as _;
 use belay_cache::subset::PodSubset;
+use belay_client::watch::Sink as _;
 use belay_forecast::Facts;
 use belay_holds::eviction::BusyRuleResult;
 use belay_holds::hold::Request;

@@ -11,7 +11,7 @@ fn partial(message: impl Into<String>) -> Warning {
 }
 
 /// Returns the warnings about the related objects, the fields and the inputs of busy rules that were not read.
-pub(crate) fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
+pub fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
     let mut warnings = Vec::from_iter(old_snapshot(related));
     if !related.has_old_snapshot {
         if !related.has_read(RelatedKind::Service) {
@@ -126,7 +126,7 @@ pub(super) fn missing_pods(controllers: Vec<String>) -> Option<Warning> {
 }
 
 /// Returns the warning for an anonymized snapshot.
-pub(crate) fn anonymised(info: &InputInfo) -> Option<Warning> {
+pub fn anonymised(info: &InputInfo) -> Option<Warning> {
     let header = info.header.as_ref()?;
     header.anonymised.then(|| {
         partial(

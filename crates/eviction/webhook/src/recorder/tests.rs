@@ -38,7 +38,7 @@ fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
     };
     let status = belay_holds::view::hold::HoldStatus {
         last_requested_at: last_requested.map(|seconds| after(seconds).wall),
-        ..belay_decide::view::hold::HoldStatus::default()
+        ..belay_holds::view::hold::HoldStatus::default()
     };
     HoldView {
         namespace: "shop".into(),

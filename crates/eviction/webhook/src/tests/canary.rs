@@ -1,6 +1,7 @@
 //! Tests for the self-probe endpoint.
 
 use belay_holds::probe::{ANNOTATION, POD, Reply, Verdict};
+use tower::ServiceExt as _;
 
 use super::*;
 
@@ -104,10 +105,7 @@ async fn only_probe_responses_close_the_connection() {
             .header("content-type", "application/json")
             .body(body)
             .unwrap();
-        let response = crate::router(Arc::clone(&webhook.handlers))
-            .oneshot(request)
-            .await
-            .unwrap();
+        let response = webhook.router().oneshot(request).await.unwrap();
         assert_eq!(
             response
                 .headers()

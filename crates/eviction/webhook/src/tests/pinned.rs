@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use belay_cache::index::IgnoredNamespace;
-use belay_client::testing::{ApiServer, Reply};
 use belay_cache::subset::StatefulSetSubset;
+use belay_client::testing::{ApiServer, Reply};
 
 use super::busy_evictions::{NAME, PLAIN, ago, controller, message, webhook_with_rules_and};
 use super::*;

@@ -22,7 +22,10 @@ include!("../../../../base/webhook-server/src/tests/stage.rs");
 async fn start_webhook(options: Options) -> Running {
     let webhook = Webhook::new(&testing::config(""));
     webhook.cache_deployment();
-    let router = webhook::router(Arc::clone(&webhook.handlers));
+    let router = webhook::router(
+        &webhook.handlers,
+        vec![Arc::new(crate::Disabled(super::OTHER_PATH))],
+    );
     start_with(router, options, |server| {
         server.fallback(webhook::fail_open)
     })

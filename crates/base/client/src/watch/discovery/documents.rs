@@ -31,7 +31,7 @@ impl<'a> Documents<'a> {
     }
 
     /// Sends a GET request, unless the same one has succeeded before.
-    pub(crate) async fn text(&self, request: http::Request<Vec<u8>>) -> kube::Result<String> {
+    pub async fn text(&self, request: http::Request<Vec<u8>>) -> kube::Result<String> {
         let uri = request.uri().clone();
         if let Some(text) = self.texts.lock().get(&uri) {
             return Ok(text.clone());

@@ -47,7 +47,7 @@ async fn watches() -> (ApiServer, Watches) {
     })
     .await;
     let stop = CancellationToken::new();
-    let metrics = Arc::new(belay_metrics::Metrics::default());
+    let metrics = crate::watch::WatchMetrics::default();
     let watches = Watches {
         client: api.client.clone(),
         tasks: crate::tasks::Tasks::new(stop.clone()),

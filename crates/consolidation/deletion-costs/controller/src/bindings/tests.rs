@@ -3,8 +3,11 @@
 mod cached;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use belay_client::clock::Clock;
+use belay_client::watch::Sink as _;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 use belay_holds::view::cost::COST_ANNOTATION as COST;
@@ -13,9 +16,12 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 
-use belay_webhook::tests::*;
+use belay_config::testing;
+use belay_webhook::testing::*;
+use serde_json::{Value, json};
+
+use super::*;
 use crate::cache::{CostSink, DeletionCostCache};
-use belay_cache::project;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::discovery::Resources;
@@ -42,6 +48,8 @@ type Stored = Arc<Mutex<BTreeMap<String, Reply>>>;
 struct Fixture {
     webhook: Webhook,
     costs: DeletionCostCache,
+    exclusions: CostExclusions,
+    metrics: CostMetrics,
     stored: Stored,
     api: ApiServer,
 }
@@ -87,10 +95,7 @@ fn cluster(options: belay_cost_ranking::Options) -> Cluster {
     ] {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z",
             "labels": {ZONE: zone}, "annotations": {"karpenter.sh/do-not-disrupt": do_not_disrupt}}});
-        cluster.put_node(crate::project::node(
-            &serde_json::from_value(raw).unwrap(),
-            now,
-        ));
+        cluster.put_node(project::node(&serde_json::from_value(raw).unwrap(), now));
     }
     for (name, replicas) in [("web", 3), ("single", 1), ("level", 30)] {
         let constraints = match name {
@@ -103,7 +108,7 @@ fn cluster(options: belay_cost_ranking::Options) -> Cluster {
         let raw = json!({"metadata": {"namespace": "shop", "name": name, "uid": name},
             "spec": {"replicas": replicas, "template": {"metadata": {"labels": {"app": name}},
                 "spec": {"topologySpreadConstraints": constraints}}}});
-        cluster.put_set(crate::project::set(&serde_json::from_value(raw).unwrap()));
+        cluster.put_set(project::set(&serde_json::from_value(raw).unwrap()));
     }
     cluster.reconcile(now);
     cluster
@@ -122,22 +127,39 @@ async fn fixture() -> Fixture {
     .await;
     let config = testing::config(RULES);
     let (rules, rule_selectors) = config.busy_hints.compile().unwrap();
-    let costs = DeletionCostCache::new(cluster(config.deletion_cost.options()));
+    let costs = DeletionCostCache::new(cluster(crate::options::ranking_options(
+        &config.deletion_cost,
+    )));
     let exclusions = CostExclusions::new(config.rules("belay-system"), &rule_selectors, &rules);
     let webhook = Webhook::with_setup(&config, |handlers| {
-        handlers.bindings = Some(BindingState::new(costs.clone(), Vec::new(), exclusions));
         handlers.live =
             Some(LiveReader::new(api.client.clone(), Resources::default()).with_long_timeout());
     });
-    Fixture {
+    let metrics = webhook.handlers.metrics.register(CostMetrics::register);
+    let mut fixture = Fixture {
         webhook,
         costs,
+        exclusions,
+        metrics,
         stored,
         api,
-    }
+    };
+    fixture.set_health(Vec::new());
+    fixture
 }
 
 impl Fixture {
+    /// Replaces the handler with one whose cache has these watches.
+    fn set_health(&mut self, health: Vec<Health>) {
+        let handler = BindingHandler::new(
+            self.costs.clone(),
+            health,
+            self.exclusions.clone(),
+            self.metrics.clone(),
+        );
+        self.webhook.others = vec![Arc::new(handler)];
+    }
+
     /// Stores the pod in the fake API server.
     fn store(&self, pod: Value) {
         let meta = &pod["metadata"];
@@ -151,9 +173,9 @@ impl Fixture {
 
     /// Adds the pod to the cache, as a watch would.
     fn cache_pod(&self, pod: &Value) {
-        let exclusions = &self.webhook.handlers.bindings.as_ref().unwrap().left_out;
+        let exclusions = &self.exclusions;
         let now = Clock::wall();
-        let known = crate::project::pod(
+        let known = project::pod(
             &serde_json::from_value(pod.clone()).unwrap(),
             exclusions,
             now,
@@ -203,12 +225,7 @@ impl Fixture {
 
     /// Returns the number of pods that got a cost at bind time.
     fn costs_set_at_bind(&self) -> String {
-        let text = self.webhook.handlers.metrics.encode().unwrap();
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("belay_deletion_cost_stamps_total "));
-        line.expect("the counter must be exported from startup")
-            .to_owned()
+        self.webhook.counter("belay_deletion_cost_stamps_total")
     }
 }
 
@@ -500,20 +517,12 @@ async fn pod_is_not_read_if_it_cannot_get_a_cost() {
 async fn binding_is_not_patched_if_unsynced_or_disabled() {
     let mut stage = fixture().await;
     stage.store(pod("web", "web-1"));
-    let health = |stage: &mut Fixture, health| {
-        Arc::get_mut(&mut stage.webhook.handlers)
-            .unwrap()
-            .bindings
-            .as_mut()
-            .unwrap()
-            .health = health;
-    };
     let (synced, unsynced) = (
         Health::new("pods", Gauge::default()),
         Health::new("nodes", Gauge::default()),
     );
     synced.mark_absent();
-    health(&mut stage, vec![synced.clone(), unsynced.clone()]);
+    stage.set_health(vec![synced.clone(), unsynced.clone()]);
     assert_eq!(
         (
             stage.bind(&bind("web-1", "n1")).await,
@@ -528,7 +537,7 @@ async fn binding_is_not_patched_if_unsynced_or_disabled() {
         "expected a cost once all caches have synced"
     );
     stage.api_requests();
-    Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings = None;
+    stage.webhook.others = vec![Arc::new(belay_webhook::Disabled(BINDINGS_PATH))];
     assert_eq!(
         (
             stage.bind(&bind("web-1", "n1")).await,

@@ -139,7 +139,7 @@ fn assert_sink_updates_cache<V: Send>(
 ) where
     CostSink: Sink<V>,
 {
-    let mut sink = CostSink(Some(costs.clone()));
+    let mut sink = CostSink(costs.clone());
     let expect = |step: &str, expected: &[usize]| {
         costs.write(|cluster| cluster.reconcile(Clock::wall()));
         let cached: Vec<_> =
@@ -202,7 +202,7 @@ fn watch_events_update_cache_and_notify() {
 #[test]
 fn relist_applies_changes() {
     let costs = filled();
-    let mut sink = CostSink(Some(costs.clone()));
+    let mut sink = CostSink(costs.clone());
     let cache_satisfies = |predicate: &dyn Fn(&Cluster) -> bool| costs.read(predicate);
     sink.replace(vec![pool(1)]);
     sink.replace(vec![Pool {
@@ -255,7 +255,7 @@ fn relist_applies_changes() {
 #[test]
 fn pods_are_keyed_by_namespace() {
     let costs = empty();
-    let mut sink = CostSink(Some(costs.clone()));
+    let mut sink = CostSink(costs.clone());
     let mut other = pod(1);
     other.pod.namespace = "bank".into();
     sink.replace(vec![pod(1), other.clone()]);
@@ -270,65 +270,12 @@ fn pods_are_keyed_by_namespace() {
 #[tokio::test]
 async fn changed_returns_for_an_earlier_change() {
     let costs = empty();
-    CostSink(Some(costs.clone())).apply(node(1));
+    CostSink(costs.clone()).apply(node(1));
     costs.clone().changed().await;
     let waiting = tokio::spawn({
         let costs = costs.clone();
         async move { costs.changed().await }
     });
-    CostSink(Some(costs)).apply(node(2));
+    CostSink(costs).apply(node(2));
     waiting.await.unwrap();
-}
-
-/// A sink that records its calls.
-#[derive(Clone, Default)]
-struct Log(Arc<parking_lot::Mutex<Vec<String>>>);
-
-impl Sink<u8> for Log {
-    fn replace(&mut self, objects: Vec<u8>) {
-        self.0.lock().push(format!("all {objects:?}"));
-    }
-
-    fn apply(&mut self, object: u8) {
-        self.0.lock().push(format!("put {object}"));
-    }
-
-    fn delete(&mut self, object: u8) {
-        self.0.lock().push(format!("take {object}"));
-    }
-}
-
-#[test]
-fn tee_sink_feeds_each_cache_its_own_objects() {
-    let (first, second) = (Log::default(), Log::default());
-    let mut tee = TeeSink(first.clone(), second.clone());
-    let objects: [(Option<u8>, Option<u8>); 4] = [
-        (Some(1), Some(11)),
-        (Some(2), None),
-        (None, Some(12)),
-        (None, None),
-    ];
-    tee.replace(objects.to_vec());
-    for object in objects {
-        tee.apply(object);
-    }
-    for object in objects {
-        tee.delete(object);
-    }
-    tee.replace(vec![(None, Some(13))]);
-    assert_eq!(
-        *first.0.lock(),
-        ["all [1, 2]", "put 1", "put 2", "take 1", "take 2", "all []"]
-    );
-    assert_eq!(
-        *second.0.lock(),
-        [
-            "all [11, 12]",
-            "put 11",
-            "put 12",
-            "take 11",
-            "take 12",
-            "all [13]"
-        ]
-    );
 }

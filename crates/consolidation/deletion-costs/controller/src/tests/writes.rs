@@ -480,7 +480,7 @@ async fn removal_count_is_dropped_with_its_pod() {
     stage.rank_and_reconcile().await;
     assert_eq!(stage.annotations("web-1"), managed_cost(stage.rank("n1")));
     let pod = serde_json::from_value(stage.stored.lock().pods["web-1"].clone()).unwrap();
-    CostSink(Some(stage.controller.costs.clone())).delete(project::cost::pod(
+    CostSink(stage.controller.costs.clone()).delete(project::pod(
         &pod,
         &CostExclusions::default(),
         Clock::wall(),
@@ -553,9 +553,9 @@ async fn new_leader_resyncs_and_former_leader_stops() {
             .await
             .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     };
-    let sink = || CostSink(Some(costs.clone()));
+    let sink = || CostSink(costs.clone());
     let sync_node = |name: &str, overrides: &Value| {
-        sink().apply(project::cost::node(
+        sink().apply(project::node(
             &serde_json::from_value(node(name, overrides)).unwrap(),
             Clock::wall(),
         ));
@@ -589,7 +589,7 @@ async fn new_leader_resyncs_and_former_leader_stops() {
     let pods: Vec<_> = stored.lock().pods.values().cloned().collect();
     for pod in pods {
         let pod = serde_json::from_value(pod).unwrap();
-        sink().apply(project::cost::pod(
+        sink().apply(project::pod(
             &pod,
             &CostExclusions::default(),
             Clock::wall(),

@@ -7,9 +7,9 @@ mod tests;
 
 use std::ops::Range;
 
-use belay_plan_controller::objects::Entry;
 use belay_objects::{Kind, Object, Options};
 use belay_plan::PlanOptions;
+use belay_plan_controller::objects::Entry;
 use belay_planner::{InvalidCommand, disregard_taint, eviction_pause, next_budget_change};
 use belay_scheduler::builder::Builder;
 use jiff::Timestamp;

@@ -1,4 +1,5 @@
 use super::*;
+use belay_metrics::Metrics;
 
 fn assert_sample(metrics: &Metrics, sample: &str) {
     let text = metrics.encode().unwrap();
@@ -11,10 +12,11 @@ fn assert_sample(metrics: &Metrics, sample: &str) {
 #[test]
 fn commands_are_counted_by_decision() {
     for (replaces, decision) in [(false, "Delete"), (true, "Replace")] {
-        let metrics = Metrics::default();
+        let registry = Metrics::default();
+        let metrics = registry.register(CommandMetrics::register);
         metrics.command_started("a", replaces);
         assert_sample(
-            &metrics,
+            &registry,
             &format!(
                 r#"belay_consolidation_commands_total{{node_pool="a",decision="{decision}"}} 1"#
             ),
@@ -24,7 +26,8 @@ fn commands_are_counted_by_decision() {
 
 #[test]
 fn savings_never_decrease() {
-    let metrics = Metrics::default();
+    let registry = Metrics::default();
+    let metrics = registry.register(CommandMetrics::register);
     for (savings, total) in [
         (0.5, "0.5"),
         (-1.0, "0.5"),
@@ -34,7 +37,7 @@ fn savings_never_decrease() {
     ] {
         metrics.command_completed(savings);
         assert_sample(
-            &metrics,
+            &registry,
             &format!("belay_consolidation_hourly_savings_total {total}"),
         );
     }
@@ -42,14 +45,15 @@ fn savings_never_decrease() {
 
 #[test]
 fn step_start_is_reset_when_no_command_runs() {
-    let metrics = Metrics::default();
+    let registry = Metrics::default();
+    let metrics = registry.register(CommandMetrics::register);
     for (since, value) in [
         (Some(Timestamp::from_second(20).unwrap()), "20.0"),
         (None, "0.0"),
     ] {
         metrics.oldest_step_started(since);
         assert_sample(
-            &metrics,
+            &registry,
             &format!("belay_consolidation_step_started_timestamp_seconds {value}"),
         );
     }

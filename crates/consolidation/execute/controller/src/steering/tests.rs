@@ -3,7 +3,16 @@
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
-use belay_webhook::tests::*;
+use belay_client::clock::Clock;
+use belay_client::watch::Health;
+use belay_client::watch::WatchMetrics;
+use std::sync::Arc;
+
+use belay_config::testing;
+use belay_webhook::testing::*;
+use serde_json::{Value, json};
+
+use super::*;
 use crate::steering::cache::SteeringCache;
 use belay_client::tasks::Tasks;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
@@ -61,7 +70,7 @@ impl Fixture {
         let watches = Watches {
             client: api.client.clone(),
             tasks: Tasks::new(cancel.clone()),
-            metrics: Arc::default(),
+            metrics: WatchMetrics::default(),
             stop: cancel,
         };
         let cache = SteeringCache::watch(&watches);
@@ -71,11 +80,10 @@ impl Fixture {
             "{:?}",
             health.ready()
         );
-        let mut state = SteeringState::new(cache, api.client.clone());
+        let mut state = SteeringHandler::new(cache, api.client.clone());
         state.read_timeout = read_timeout;
-        let webhook = Webhook::with_setup(&testing::config(""), |handlers| {
-            handlers.steering = Some(state);
-        });
+        let mut webhook = Webhook::new(&testing::config(""));
+        webhook.others.push(Arc::new(state));
         Self {
             webhook,
             api,

@@ -10,9 +10,9 @@ use super::*;
 use belay_cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink};
 use belay_cache::project;
 use belay_cache::settings::Settings;
+use belay_cache::subset::PodSubset;
 use belay_cache::testing;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
-use belay_cache::subset::PodSubset;
 use belay_client::watch::{Health, Sink as _};
 
 /// One rule that reads the pod's state from the pod, and one that reads it from an owner that can be deleted.
@@ -143,8 +143,11 @@ async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -
     ));
     let (rules, rule_selectors) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
-    let (applier, leadership, metrics) =
-        belay_writes::testing::leading_applier(&api, api.resources(&[("ci.example", "Runner")]).await, None);
+    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
+        &api,
+        api.resources(&[("ci.example", "Runner")]).await,
+        None,
+    );
     let shared = Shared {
         client: api.client.clone(),
         index,

@@ -4,11 +4,19 @@ mod responders;
 use std::collections::BTreeMap;
 
 use belay_busy_rules::hints;
+use belay_client::clock::Clock;
+use belay_client::watch::Sink as _;
 use belay_holds::ownership::Record;
 use belay_holds::view::GroupKind;
 use proptest::prelude::*;
 
-use belay_webhook::tests::*;
+use std::sync::Arc;
+
+use belay_config::testing;
+use belay_webhook::testing::*;
+use serde_json::{Value, json};
+
+use super::*;
 use belay_cache::index::OwnerSink;
 use belay_cache::project;
 use belay_cache::project::busy::OwnerFields;
@@ -33,41 +41,40 @@ const RULES: &str = "
 const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const MANAGED: &str = "belay.dev/managed";
 
-fn webhook_with_rules() -> Webhook {
-    Webhook::new(&testing::config_with_rules(RULES))
+fn hint_webhook(config: &belay_config::Config) -> Webhook {
+    let mut webhook = Webhook::new(config);
+    webhook.others.push(Arc::new(HintHandler));
+    webhook
 }
 
-impl Webhook {
-    /// Caches the recorded pod's ReplicaSet with this `status.busy`.
-    fn cache_replica_set(&self, busy: bool) {
-        let set = json!({
-            "apiVersion": "apps/v1", "kind": "ReplicaSet",
-            "metadata": {"namespace": "default", "name": "rec-6dbcd878fd", "uid": "78f0a190-87aa-4d62-9c8b-d4a5292d369f"},
-            "status": {"busy": busy},
-        });
-        let mut sink = OwnerSink {
-            index: self.handlers.index.clone(),
-            kind: GroupKind::new("apps", "ReplicaSet"),
-        };
-        let fields = OwnerFields {
-            read: sink.fields().read,
-            job_fields: Vec::new(),
-        };
-        sink.apply(project::busy::owner(
-            &serde_json::from_value(set).unwrap(),
-            &fields,
-        ));
-    }
+fn webhook_with_rules() -> Webhook {
+    hint_webhook(&testing::config_with_rules(RULES))
+}
 
-    /// Returns the number of pods that got hints at creation.
-    fn pods_given_hints(&self) -> String {
-        let text = self.handlers.metrics.encode().unwrap();
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
-        line.expect("the counter must be exported from startup")
-            .to_owned()
-    }
+/// Caches the recorded pod's ReplicaSet with this `status.busy`.
+fn cache_replica_set(webhook: &Webhook, busy: bool) {
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "ReplicaSet",
+        "metadata": {"namespace": "default", "name": "rec-6dbcd878fd", "uid": "78f0a190-87aa-4d62-9c8b-d4a5292d369f"},
+        "status": {"busy": busy},
+    });
+    let mut sink = OwnerSink {
+        index: webhook.handlers.index.clone(),
+        kind: GroupKind::new("apps", "ReplicaSet"),
+    };
+    let fields = OwnerFields {
+        read: sink.fields().read,
+        job_fields: Vec::new(),
+    };
+    sink.apply(project::busy::owner(
+        &serde_json::from_value(set).unwrap(),
+        &fields,
+    ));
+}
+
+/// Returns the number of pods that got hints at creation.
+fn pods_given_hints(webhook: &Webhook) -> String {
+    webhook.counter("belay_pods_stamped_total")
 }
 
 /// Returns the recorded pod creation, with its request modified by the closure.
@@ -112,13 +119,13 @@ async fn new_pod_is_marked_safe_to_evict() {
         expected,
         "the patch must add only these annotations"
     );
-    assert_eq!(webhook.pods_given_hints(), "1");
+    assert_eq!(pods_given_hints(&webhook), "1");
 }
 
 #[tokio::test]
 async fn new_pod_of_busy_owner_gets_busy_hints() {
     let webhook = webhook_with_rules();
-    webhook.cache_replica_set(false);
+    cache_replica_set(&webhook, false);
     let review = creation(|_| {});
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     assert_eq!(
@@ -126,7 +133,7 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
         "true"
     );
 
-    webhook.cache_replica_set(true);
+    cache_replica_set(&webhook, true);
     let before = Clock::wall();
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
@@ -202,16 +209,16 @@ async fn metadata_maps_are_created_or_preserved() {
 #[tokio::test]
 async fn reinvocation_adds_nothing() {
     let webhook = webhook_with_rules();
-    webhook.cache_replica_set(true);
+    cache_replica_set(&webhook, true);
     let mut review = creation(|_| {});
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     review["request"]["object"] = patched(&review, &response);
     for busy in [true, false] {
-        webhook.cache_replica_set(busy);
+        cache_replica_set(&webhook, busy);
         let again = webhook.review(BUSY_PATH, review.to_string()).await;
         assert!(again["patch"].is_null(), "{again}");
     }
-    assert_eq!(webhook.pods_given_hints(), "1");
+    assert_eq!(pods_given_hints(&webhook), "1");
 }
 
 #[tokio::test]
@@ -249,7 +256,7 @@ async fn template_values_are_preserved_and_not_managed() {
         response["patch"].is_null(),
         "with nothing to add there is nothing to record: {response}"
     );
-    assert_eq!(webhook.pods_given_hints(), "1");
+    assert_eq!(pods_given_hints(&webhook), "1");
 }
 
 #[tokio::test]
@@ -299,7 +306,7 @@ async fn ineligible_pods_are_allowed_unchanged() {
         "evictionHold: {{excludedNamespaces: [ours]}}\nbusyHints:\n  enabled: true\n  rules:\n    {}",
         RULES.replace('\n', "\n    ")
     );
-    let webhook = Webhook::new(&testing::config(&config));
+    let webhook = hint_webhook(&testing::config(&config));
     for (name, review) in table {
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
         assert_eq!(
@@ -308,8 +315,8 @@ async fn ineligible_pods_are_allowed_unchanged() {
             "{name}"
         );
     }
-    assert_eq!(webhook.pods_given_hints(), "0");
-    let without_rules = Webhook::new(&testing::config(""));
+    assert_eq!(pods_given_hints(&webhook), "0");
+    let without_rules = hint_webhook(&testing::config(""));
     assert!(
         without_rules.review(BUSY_PATH, CREATION).await["patch"].is_null(),
         "patched a pod although no busy rules exist"
@@ -334,7 +341,7 @@ async fn a_dry_run_gets_its_hints_and_is_not_counted() {
         patched(&review, &response)["metadata"]["annotations"][SAFE],
         "true"
     );
-    assert_eq!(webhook.pods_given_hints(), "0");
+    assert_eq!(pods_given_hints(&webhook), "0");
 }
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Tests for nodes that are being removed, and the workloads they affect.
 
 use belay_busy_rules::reconcile::NodeDrain;
+use belay_config::DefaultPolicy;
 use belay_holds::node_removal::Signals;
 use belay_holds::policy::{Settings, Trigger};
 use belay_holds::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
-use belay_config::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;

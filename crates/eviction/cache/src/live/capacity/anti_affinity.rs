@@ -7,8 +7,8 @@ use belay_objects::{Expression, LabelSelector, PodTerm};
 use kube::{Client, ResourceExt as _};
 
 use super::{Exclusion, MAX_NODES, get_node};
-use belay_client::call::ApplyError;
 use crate::live::placement::PodPlacement;
+use belay_client::call::ApplyError;
 
 /// For the topology key of each required anti-affinity term that [`selects_own_pods`] accepts, returns a `NotIn`
 /// requirement with the domains of `own_nodes`. Omits a key that none of those nodes has. Returns nothing if

@@ -6,7 +6,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{label_selector, non_empty, object_meta};
-use crate::subset::{ContainerState, ContainerStatus, InitContainer, NodeStatus, NodeSubset, PodSubset, StateDetails};
+use crate::subset::{
+    ContainerState, ContainerStatus, InitContainer, NodeStatus, NodeSubset, PodSubset, StateDetails,
+};
 
 impl PodSubset {
     /// Like the conversion with `From`, but includes the nominated node and the restarts of containers.

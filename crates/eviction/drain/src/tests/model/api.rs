@@ -1,11 +1,11 @@
 //! The API server's responses.
 
-use belay_client::call::FIELD_MANAGER;
 use belay_cache::held_pod::{self, Changes};
+use belay_client::call::FIELD_MANAGER;
 use belay_forecast::Severity;
 use belay_forecast_input::drain_plan::DrainQuery;
-use belay_scheduler_input::node_fit;
 use belay_objects::VolumeAttachment;
+use belay_scheduler_input::node_fit;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 

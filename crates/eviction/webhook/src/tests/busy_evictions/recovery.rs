@@ -2,8 +2,8 @@
 
 use belay_cache::index::{MemberSink, RelatedSink};
 use belay_client::watch::discovery::{Resources, ServedKind};
-use belay_holds::view::GroupKind;
 use belay_config::Config;
+use belay_holds::view::GroupKind;
 
 use super::*;
 

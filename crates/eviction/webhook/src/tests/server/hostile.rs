@@ -2,22 +2,13 @@
 //! then serve the next valid request.
 
 use super::*;
-use belay_cost_controller::bindings::BINDINGS_PATH;
-use belay_busy_hints::handler::BUSY_PATH;
+use crate::tests::OTHER_PATH;
 use crate::{CANARY_PATH, EVICTION_PATH, PODS_PATH};
-use belay_execute_controller::steering::STEERING_PATH;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
-const PATHS: [&str; 6] = [
-    EVICTION_PATH,
-    CANARY_PATH,
-    PODS_PATH,
-    BUSY_PATH,
-    BINDINGS_PATH,
-    STEERING_PATH,
-];
+const PATHS: [&str; 4] = [EVICTION_PATH, CANARY_PATH, PODS_PATH, OTHER_PATH];
 
 /// Maximum size of a response to an invalid request. The server must not echo untrusted input in full.
 const MAX_RESPONSE_BYTES: usize = 512;

@@ -60,7 +60,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             let merge = json!({"spec": {"nodeName": node},
                 "metadata": {"annotations": {COST: value.to_string(), MANAGED: record}}});
             let raw = merged(pod("level", name), &merge);
-            let known = project::cost::pod(
+            let known = project::pod(
                 &serde_json::from_value(raw).unwrap(),
                 &CostExclusions::default(),
                 now,
@@ -91,10 +91,10 @@ async fn ranks_are_updated_from_sync_until_shutdown() {
             .clone()
             .keep_ranked(vec![health.clone()], stop.clone()),
     );
-    let mut sink = CostSink(Some(costs.clone()));
+    let mut sink = CostSink(costs.clone());
     let node = |name: &str| {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z"}});
-        project::cost::node(&serde_json::from_value(raw).unwrap(), Clock::wall())
+        project::node(&serde_json::from_value(raw).unwrap(), Clock::wall())
     };
     let wait_for_order = async |names: &[&str]| {
         let poll = async {

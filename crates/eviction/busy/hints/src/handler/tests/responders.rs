@@ -3,8 +3,9 @@
 use belay_holds::lifecycle::{self, PRIORITY, RESPONDER};
 use proptest::prelude::*;
 
-use belay_webhook::tests::*;
+use super::*;
 use belay_client::watch::discovery::ServedKind;
+use belay_webhook::PODS_PATH;
 
 /// A busy rule that selects the recorded pod.
 const RULES: &str = "
@@ -15,46 +16,40 @@ const RULES: &str = "
 
 /// Returns a webhook that has the protected Deployment `web` in its cache.
 fn protected_webhook(config: &str) -> Webhook {
-    let webhook = Webhook::new(&testing::config(config));
+    let webhook = hint_webhook(&testing::config(config));
     webhook.cache_deployment();
-    webhook.enable_lifecycle_api();
+    enable_lifecycle_api(&webhook);
     webhook
 }
 
 fn webhook_with_rule() -> Webhook {
-    let webhook = Webhook::new(&testing::config_with_rules(RULES));
-    webhook.enable_lifecycle_api();
+    let webhook = hint_webhook(&testing::config_with_rules(RULES));
+    enable_lifecycle_api(&webhook);
     webhook
 }
 
-impl Webhook {
-    /// Marks the lifecycle API's Evictions as served.
-    fn enable_lifecycle_api(&self) {
-        let served = ServedKind::new(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
-        self.handlers
-            .resources
-            .set(&lifecycle::eviction(), Some(served));
-    }
+/// Marks the lifecycle API's Evictions as served.
+fn enable_lifecycle_api(webhook: &Webhook) {
+    let served = ServedKind::new(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
+    webhook
+        .handlers
+        .resources
+        .set(&lifecycle::eviction(), Some(served));
+}
 
-    /// Returns the number of pods that got the responder entry.
-    fn responders_added(&self) -> String {
-        let text = self.handlers.metrics.encode().unwrap();
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
-        line.expect("the counter must be exported from startup")
-            .to_owned()
-    }
+/// Returns the number of pods that got the responder entry.
+fn responders_added(webhook: &Webhook) -> String {
+    webhook.counter("belay_pods_given_responder_total")
+}
 
-    /// Posts the review and returns the pod as it would be created.
-    async fn created(&self, path: &str, review: &Value) -> Value {
-        let response = self.review(path, review.to_string()).await;
-        assert_eq!(response["allowed"], true);
-        if response["patch"].is_null() {
-            review["request"]["object"].clone()
-        } else {
-            patched(review, &response)
-        }
+/// Posts the review and returns the pod as it would be created.
+async fn create(webhook: &Webhook, path: &str, review: &Value) -> Value {
+    let response = webhook.review(path, review.to_string()).await;
+    assert_eq!(response["allowed"], true);
+    if response["patch"].is_null() {
+        review["request"]["object"].clone()
+    } else {
+        patched(review, &response)
     }
 }
 
@@ -77,22 +72,22 @@ async fn protected_pod_gets_responder_entry() {
     let mut expected = review["request"]["object"].clone();
     expected["spec"]["evictionResponders"] = json!([entry()]);
     assert_eq!(
-        webhook.created(PODS_PATH, &review).await,
+        create(&webhook, PODS_PATH, &review).await,
         expected,
         "the patch must add only the responder entry"
     );
-    assert_eq!(webhook.responders_added(), "1");
+    assert_eq!(responders_added(&webhook), "1");
 
     let dry = web_pod_creation(|request| request["dryRun"] = json!(true));
     assert_eq!(
-        webhook.created(PODS_PATH, &dry).await,
+        create(&webhook, PODS_PATH, &dry).await,
         expected,
         "a dry run must get the same patch"
     );
-    assert_eq!(webhook.responders_added(), "1");
+    assert_eq!(responders_added(&webhook), "1");
 
     webhook.cache_handover_hold();
-    let replacement = webhook.created(PODS_PATH, &review).await;
+    let replacement = create(&webhook, PODS_PATH, &review).await;
     assert_eq!(replacement["spec"]["evictionResponders"], json!([entry()]));
     assert!(
         replacement["spec"]["affinity"]["nodeAffinity"].is_object(),
@@ -104,7 +99,7 @@ async fn protected_pod_gets_responder_entry() {
 async fn pod_selected_by_rule_gets_responder_entry_once() {
     let webhook = webhook_with_rule();
     let review: Value = serde_json::from_str(CREATION).unwrap();
-    let created = webhook.created(BUSY_PATH, &review).await;
+    let created = create(&webhook, BUSY_PATH, &review).await;
     assert_eq!(created["spec"]["evictionResponders"], json!([entry()]));
     assert!(
         created["metadata"]["annotations"]["belay.dev/managed"].is_string(),
@@ -113,11 +108,11 @@ async fn pod_selected_by_rule_gets_responder_entry_once() {
     let mut again = review.clone();
     again["request"]["object"] = created.clone();
     assert_eq!(
-        webhook.created(BUSY_PATH, &again).await,
+        create(&webhook, BUSY_PATH, &again).await,
         created,
         "a reinvocation must add nothing"
     );
-    assert_eq!(webhook.responders_added(), "1");
+    assert_eq!(responders_added(&webhook), "1");
 }
 
 #[tokio::test]
@@ -173,7 +168,7 @@ async fn other_pods_get_no_responder_entry() {
         ),
     ];
     for (name, config, review) in table {
-        let created = protected_webhook(config).created(PODS_PATH, &review).await;
+        let created = create(&protected_webhook(config), PODS_PATH, &review).await;
         assert_eq!(created, review["request"]["object"], "{name}");
     }
     let unserved = protected_webhook("");
@@ -183,7 +178,7 @@ async fn other_pods_get_no_responder_entry() {
         .set(&lifecycle::eviction(), None);
     let review = web_pod_creation(|_| {});
     assert_eq!(
-        unserved.created(PODS_PATH, &review).await,
+        create(&unserved, PODS_PATH, &review).await,
         review["request"]["object"],
         "the API is not served"
     );
@@ -204,9 +199,7 @@ async fn other_pods_get_no_responder_entry() {
         ),
     ];
     for (name, review) in table {
-        let created = webhook_with_rule()
-            .created(BUSY_PATH, &review.unwrap())
-            .await;
+        let created = create(&webhook_with_rule(), BUSY_PATH, &review.unwrap()).await;
         assert!(created["spec"]["evictionResponders"].is_null(), "{name}");
     }
 }
@@ -239,7 +232,7 @@ proptest! {
         };
         review["request"]["object"]["spec"]["evictionResponders"] = responders.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let created = runtime.block_on(webhook.created(path, &review));
+        let created = runtime.block_on(create(&webhook, path, &review));
         let (before, after) = (responders.as_array().cloned(), &created["spec"]["evictionResponders"]);
         match (before, after.as_array()) {
             (Some(before), Some(after)) => {

@@ -2,9 +2,9 @@ use super::*;
 
 #[test]
 fn every_metric_is_exported_with_help() {
-    let metrics = Metrics::default();
+    let metrics = ServerMetrics::new();
     metrics.count_everything();
-    let text = metrics.encode().unwrap();
+    let text = metrics.registry.encode().unwrap();
     assert!(
         text.contains(
             r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#
