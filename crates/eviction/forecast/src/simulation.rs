@@ -21,7 +21,7 @@ use crate::report::{
     ClientSettings, Finding, Forecast, ForecastResult, Handovers, InputSummary, NodeResult,
     NodeSchedule,
 };
-use crate::run::{Afterward, DrainTimes, NodeOrder, Run};
+use crate::run::{Afterward, FinishedRun, NodeOrder, Run, RunResults};
 use crate::{node_pools, rollout};
 
 /// What all simulations of one forecast share.
@@ -104,24 +104,20 @@ pub(crate) fn forecast_drains(
     if drain.skips_stuck_pods {
         run.skip_stuck_pods();
     }
-    let (times, schedule) = match order {
-        Some(order) => run_drain_command(inventory, &mut run, drain, &client, order),
+    let (finished, schedule) = match order {
+        Some(order) => run_drain_command(inventory, run, drain, &client, order),
         None => {
             let has_fixed_order = are_named || drain.client.strategy.scales_down;
-            let times = run.drain_targets(&client, afterward, has_fixed_order);
-            (times, NodeSchedule::default())
+            let finished = run.drain_targets(&client, afterward, has_fixed_order);
+            (finished, NodeSchedule::default())
         }
     };
 
-    // The run has tried only one order of the nodes.
     let guarantees = Guarantees {
         inventory,
         client: &client,
         exits: timing.exits,
     };
-    if !are_named {
-        guarantees.report(&mut run.findings);
-    }
     // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
     let guaranteed_pods = if is_drain_command || timing.is_for_estimates() {
         BTreeMap::new()
@@ -129,10 +125,16 @@ pub(crate) fn forecast_drains(
         guarantees.by_workload()
     };
 
-    let handovers = run.take_handovers();
-    let mut warnings = Vec::from_iter(run.extra_node_warning());
-    warnings.extend(run.application_warnings());
-    let (mut nodes, mut findings) = run.finish(None);
+    // The run has tried only one order of the nodes.
+    let other_orders = (!are_named).then_some(&guarantees);
+    let mut warnings = finished.warnings();
+    let RunResults {
+        mut nodes,
+        mut findings,
+        handovers,
+        end,
+        longest_wait,
+    } = finished.into_results(other_orders);
 
     if drain.client.strategy.uses_node_pools {
         warnings.extend(node_pools::block_nodes(
@@ -155,8 +157,8 @@ pub(crate) fn forecast_drains(
         ForecastResult::Completes
     };
     Forecast {
-        estimated_seconds: (!is_blocked).then_some(times.end),
-        longest_wait: times.longest_wait,
+        estimated_seconds: (!is_blocked).then_some(end),
+        longest_wait,
         evictor: Some(client),
         preventable: Some(0),
         latent: (0..inventory.workloads.len())
@@ -173,27 +175,25 @@ pub(crate) fn forecast_drains(
 }
 
 /// Simulates `belay drain`: all nodes, or during a real run only the one that can start now.
-fn run_drain_command(
+fn run_drain_command<'a>(
     inventory: &Inventory<'_>,
-    run: &mut Run<'_>,
+    run: Run<'a>,
     drain: &Drain,
     client: &ClientSettings,
     order: &NodeOrder,
-) -> (DrainTimes, NodeSchedule) {
-    let mut schedule = node_schedule(inventory, run, order);
+) -> (FinishedRun<'a>, NodeSchedule) {
+    let mut schedule = node_schedule(inventory, &run, order);
     let Some(progress) = &drain.progress else {
-        let times = run.simulate_drain_command(client, order, drain.maintenance_seconds);
-        return (times, schedule);
+        let finished = run.simulate_drain_command(client, order, drain.maintenance_seconds);
+        return (finished, schedule);
     };
 
-    match run.drain_next(client, progress, drain.maintenance_seconds) {
-        Ok(times) => (times, schedule),
-        Err(delay) => {
-            schedule.delay = Some(delay.description);
-            schedule.awaited_workloads = delay.workloads;
-            (DrainTimes::default(), schedule)
-        }
+    let (finished, delay) = run.drain_next(client, progress, drain.maintenance_seconds);
+    if let Some(delay) = delay {
+        schedule.delay = Some(delay.description);
+        schedule.awaited_workloads = delay.workloads;
     }
+    (finished, schedule)
 }
 
 /// Returns the warning that AKS has also rejected an upgrade for a closed `minAvailable` (Azure/AKS#4805, #4860).
@@ -316,7 +316,11 @@ fn forecast_outages(
         warnings.extend(lose_each_zone(&mut run, model)?);
     }
 
-    let (mut nodes, findings) = run.finish(Some(outage.scope));
+    let RunResults {
+        mut nodes,
+        findings,
+        ..
+    } = run.finish_outages(outage.scope).into_results(None);
     if findings.iter().any(Finding::is_failed_rollout) {
         for node in &mut nodes {
             node.result = NodeResult::Degraded;

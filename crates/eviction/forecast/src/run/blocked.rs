@@ -2,13 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use belay_kube_rules::eviction::Treatment;
+use belay_kube_rules::do_not_disrupt::DoNotDisrupt;
+use belay_kube_rules::drainability::Drainability;
+use belay_kube_rules::eviction::{Marker, Protection, Treatment};
 use belay_kube_rules::operators::Role;
 use belay_scheduler::drain::{BudgetIndex, NodeIndex, PodIndex};
 
-use super::Run;
-use super::eviction::Denial;
-use super::health::Stage;
+use super::api_server::ApiServer;
+use super::cluster::Cluster;
+use super::denials::{Denial, Gate};
+use super::disks::Disks;
+use super::pods::Stage;
+use super::recorder::Recorder;
+use super::{members, virtual_machines};
 use crate::findings::Description;
 use crate::report::FindingReason;
 use crate::{advice, messages};
@@ -29,7 +35,15 @@ struct BudgetUsage {
     is_size_uncertain: bool,
 }
 
-impl Run<'_> {
+/// Reports the denials that block a drain. To find a cause, it can try to create and place a pod.
+pub(super) struct BlockReporter<'r, 'a> {
+    pub(super) cluster: &'r mut Cluster<'a>,
+    pub(super) api_server: &'r mut ApiServer<'a>,
+    pub(super) disks: &'r Disks,
+    pub(super) recorder: &'r mut Recorder<'a>,
+}
+
+impl BlockReporter<'_, '_> {
     /// Reports each pod that a marker protects, or that waits for a budget, its StatefulSet, an operator or a
     /// migration. Belay's other holds are not reported here.
     pub(super) fn report_denials(&mut self, node: NodeIndex, denied: &[(PodIndex, Denial)]) {
@@ -38,10 +52,18 @@ impl Run<'_> {
             match denial {
                 Denial::Protected(protection) => self.report_protection(pod, node, protection),
                 Denial::Budget { .. } => by_budget.push(pod),
-                Denial::Members if self.is_denied_by_budgets(pod) => by_budget.push(pod),
-                Denial::Members => self.report_slow_recovery(pod, node),
+                Denial::Members if self.cluster.is_denied_by_budgets(pod) => by_budget.push(pod),
+                Denial::Members => {
+                    members::report_slow_recovery(self.cluster, self.recorder, pod, node);
+                }
                 Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
-                Denial::Migration { .. } => self.report_stalled_migration(pod, node),
+                Denial::Migration { .. } => virtual_machines::report_stalled_migration(
+                    self.cluster,
+                    self.api_server,
+                    self.recorder,
+                    pod,
+                    node,
+                ),
                 Denial::Busy | Denial::Detached | Denial::Pinned | Denial::Handover { .. } => {}
             }
         }
@@ -51,19 +73,19 @@ impl Run<'_> {
     /// Reports the DaemonSet and static pods that block the client, although most clients skip them. Returns whether
     /// there is one.
     pub(super) fn report_blocking_daemons(&mut self, node: NodeIndex) -> bool {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let mut is_protected = false;
         let mut by_budget = Vec::new();
-        for pod in self.state.pods_on(node) {
+        for pod in self.cluster.state.pods_on(node) {
             if !inventory.is_active_daemon(pod) {
                 continue;
             }
-            match self.treatment(pod) {
+            match self.cluster.treatment(pod) {
                 Treatment::Protected(protection) => {
                     is_protected = true;
                     self.report_protection(pod, node, protection);
                 }
-                Treatment::Evicted if self.is_denied_by_budgets(pod) => by_budget.push(pod),
+                Treatment::Evicted if self.cluster.is_denied_by_budgets(pod) => by_budget.push(pod),
                 Treatment::Evicted | Treatment::RemovedWithNode(_) | Treatment::Skipped => {}
             }
         }
@@ -73,11 +95,54 @@ impl Run<'_> {
         is_blocked
     }
 
+    /// Reports a pod that the client does not evict because of a marker, or because of a rule of Cluster Autoscaler.
+    fn report_protection(&mut self, pod: PodIndex, node: NodeIndex, protection: Protection) {
+        let reason = FindingReason::DoNotDisrupt;
+        let model = self.cluster.inventory.model;
+        self.recorder.describe(pod, reason, || {
+            match (protection.marker, model.drainability(pod)) {
+                (Marker::SafeToEvict, Drainability::Blocked(blocker)) => Description {
+                    message: messages::blocks_scale_down(blocker),
+                    fix: advice::BLOCKS_SCALE_DOWN.to_owned(),
+                },
+                (marker, _) => Description {
+                    message: messages::protected(marker),
+                    fix: advice::protected(marker),
+                },
+            }
+        });
+
+        // The protection ends if the pod finishes, or if `do-not-disrupt` is a duration. `until` does not show such a
+        // duration while the pod's start time is unknown.
+        let has_duration =
+            self.cluster.pods.eviction_state(pod).do_not_disrupt == Some(DoNotDisrupt::NotStarted);
+        let can_end = protection.until.is_some()
+            || has_duration
+            || !self.cluster.inventory.runs_indefinitely(pod);
+        self.recorder.report(
+            pod,
+            reason,
+            node,
+            !can_end && self.cluster.pods[pod].is_certain,
+        );
+    }
+
+    fn report_stalled_operator(&mut self, pod: PodIndex, node: NodeIndex, gate: Gate) {
+        let inventory = self.cluster.inventory;
+        let reason = FindingReason::BudgetHeldByOperator;
+        let precondition = gate.operator.profile().precondition;
+        self.recorder.describe(pod, reason, || Description {
+            message: messages::held_by_operator(inventory, gate.budget, gate.operator),
+            fix: advice::comment(&format!("{precondition}, also after the earlier drains.")),
+        });
+        self.recorder.report(pod, reason, node, false);
+    }
+
     /// Reports the pods whose eviction their budgets deny.
     fn report_budgets(&mut self, pods: Vec<PodIndex>, node: NodeIndex) {
         let mut usages: BTreeMap<BudgetIndex, BudgetUsage> = BTreeMap::new();
         for pod in pods {
-            let budgets = self.budgets_of(pod);
+            let budgets = self.cluster.pods.budgets_of(pod);
             let (reason, is_certain) = match budgets {
                 [budget] => {
                     let usage = *usages.entry(*budget).or_insert_with(|| self.usage(*budget));
@@ -87,13 +152,15 @@ impl Run<'_> {
             };
 
             if let Some(budget) = budgets.first() {
-                self.findings.set_budget(self.key(pod, reason), *budget);
+                self.recorder
+                    .findings
+                    .set_budget(self.recorder.key(pod, reason), *budget);
             }
-            self.report(
+            self.recorder.report(
                 pod,
                 reason,
                 node,
-                is_certain && self.replica(pod).is_certain,
+                is_certain && self.cluster.pods[pod].is_certain,
             );
         }
     }
@@ -103,9 +170,9 @@ impl Run<'_> {
         pod: PodIndex,
         budgets: &[BudgetIndex],
     ) -> (FindingReason, bool) {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let reason = FindingReason::MultipleBudgets;
-        self.describe(pod, reason, || Description {
+        self.recorder.describe(pod, reason, || Description {
             message: messages::multiple_budgets(inventory, pod, budgets),
             fix: advice::MULTIPLE_BUDGETS.to_owned(),
         });
@@ -120,15 +187,20 @@ impl Run<'_> {
         budget: BudgetIndex,
         usage: BudgetUsage,
     ) -> (FindingReason, bool) {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let all_pods = usage.pods.max(inventory.expected_pods(budget));
         let is_with_its_node = |other: &PodIndex| {
-            inventory.belongs_to_node(*other) && self.replica(*other).stage == Stage::Absent
+            inventory.belongs_to_node(*other) && self.cluster.pods[*other].stage == Stage::Absent
         };
-        let awaiting_nodes = self.budget_pods(budget).filter(is_with_its_node).count() as u32;
+        let awaiting_nodes = self
+            .cluster
+            .pods
+            .budget_pods(budget)
+            .filter(is_with_its_node)
+            .count() as u32;
         if awaiting_nodes > 0 && inventory.allows(budget, all_pods + awaiting_nodes, true) {
             let reason = FindingReason::BudgetUsedByPendingPods;
-            self.describe(pod, reason, || Description {
+            self.recorder.describe(pod, reason, || Description {
                 message: messages::used_by_pending(
                     inventory,
                     budget,
@@ -142,17 +214,17 @@ impl Run<'_> {
             return self.describe_closed_budget(pod, budget, usage);
         }
 
-        let healthy = self.health.healthy_pods(budget);
+        let healthy = self.cluster.pods.healthy_pods(budget);
         let is_certain = !usage.is_unsettled && !usage.is_size_uncertain;
         // Cluster Autoscaler's own check does not exempt an unready pod.
-        let is_ready = self.replica(pod).is_ready || self.is_in_scale_down(pod);
+        let is_ready = self.cluster.pods[pod].is_ready || self.cluster.is_in_scale_down(pod);
         let allows_with = |added: u32| inventory.allows(budget, healthy + added, is_ready);
 
-        if let Some(timeout) = self.drain_timeout(pod)
+        if let Some(timeout) = self.cluster.drain_timeout(pod)
             && allows_with(usage.starting)
         {
             let reason = FindingReason::DrainOutlastsEvictor;
-            self.describe(pod, reason, || Description {
+            self.recorder.describe(pod, reason, || Description {
                 message: messages::budget_outlasts(inventory, budget, timeout),
                 fix: advice::RAISE_TIMEOUT.to_owned(),
             });
@@ -168,7 +240,7 @@ impl Run<'_> {
         }
 
         let reason = FindingReason::BudgetUsedByUnhealthyPods;
-        self.describe(pod, reason, || Description {
+        self.recorder.describe(pod, reason, || Description {
             message: messages::used_by_unhealthy(inventory, budget, healthy),
             fix: advice::USED_BY_UNHEALTHY.to_owned(),
         });
@@ -182,22 +254,23 @@ impl Run<'_> {
         budget: BudgetIndex,
         usage: BudgetUsage,
     ) -> (FindingReason, bool) {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let reason = FindingReason::BudgetAllowsNone;
-        let client_note = if self.prevents_selection(pod) {
+        let client_note = if self.cluster.prevents_selection(pod) {
             messages::NEVER_STARTS
         } else {
             ""
         };
-        self.describe(pod, reason, || Description {
+        self.recorder.describe(pod, reason, || Description {
             message: messages::allows_none(inventory, budget) + client_note,
             fix: advice::allows_none(inventory, pod, budget),
         });
 
         // The input does not show whether `forceUpgrade` skips the check of AKS (Azure/AKS#4860), after which the
         // operator opens the budget.
-        let may_open = self.gate(pod).is_some()
+        let may_open = self.cluster.pods.gate(pod).is_some()
             && self
+                .cluster
                 .drain_of(pod)
                 .is_some_and(|drain| drain.strategy.rejects_zero_unavailable);
         (reason, !usage.is_size_uncertain && !may_open)
@@ -210,64 +283,68 @@ impl Run<'_> {
         budget: BudgetIndex,
         pending: PodIndex,
     ) -> (FindingReason, bool) {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let reason = FindingReason::BudgetUsedByPendingPods;
-        if self.findings.is_described(self.key(pod, reason)) {
+        if self.recorder.is_described(pod, reason) {
             return (reason, false);
         }
 
-        let is_cause_certain = if let Some(rejection) = self.rejection(pending) {
-            self.describe(pod, reason, || Description {
-                message: messages::used_by_rejected(inventory, budget, &rejection),
-                fix: advice::rejected(&rejection),
-            });
-            rejection.is_certain
-        } else if let Some(holder) = self.disk_holder(pending) {
-            self.describe(pod, reason, || Description {
-                message: messages::used_by_pending(
-                    inventory,
-                    budget,
-                    &messages::disk_in_use(holder.claim),
-                ),
-                fix: advice::SHARED_DISK.to_owned(),
-            });
-            true
-        } else {
-            let refusal = self.explain(pending);
-            let message = if self.replica(pending).is_original() {
-                messages::used_by_unscheduled(inventory, budget, pending, &refusal.message)
+        let is_cause_certain =
+            if let Some(rejection) = self.api_server.rejection(self.cluster, pending) {
+                self.recorder.describe(pod, reason, || Description {
+                    message: messages::used_by_rejected(inventory, budget, &rejection),
+                    fix: advice::rejected(&rejection),
+                });
+                rejection.is_certain
+            } else if let Some(holder) = self.disks.holder(self.cluster, pending) {
+                self.recorder.describe(pod, reason, || Description {
+                    message: messages::used_by_pending(
+                        inventory,
+                        budget,
+                        &messages::disk_in_use(holder.claim),
+                    ),
+                    fix: advice::SHARED_DISK.to_owned(),
+                });
+                true
             } else {
-                messages::used_by_pending(inventory, budget, &refusal.message)
+                let refusal = self.cluster.explain(pending);
+                let message = if self.cluster.pods[pending].is_original() {
+                    messages::used_by_unscheduled(inventory, budget, pending, &refusal.message)
+                } else {
+                    messages::used_by_pending(inventory, budget, &refusal.message)
+                };
+                let fix = advice::used_by_pending(inventory, self.cluster.state.obstacle(pending));
+                self.recorder
+                    .describe(pod, reason, || Description { message, fix });
+                refusal.is_certain
             };
-            let fix = advice::used_by_pending(inventory, self.state.obstacle(pending));
-            self.describe(pod, reason, || Description { message, fix });
-            refusal.is_certain
-        };
 
         // Workloads that share a budget race for it.
         let workload = inventory.pod(pod).workload;
         let is_shared = self
+            .cluster
+            .pods
             .budget_pods(budget)
             .any(|other| inventory.pod(other).workload != workload);
         (reason, is_cause_certain && !is_shared)
     }
 
     fn usage(&self, budget: BudgetIndex) -> BudgetUsage {
-        let inventory = self.inventory;
+        let inventory = self.cluster.inventory;
         let mut usage = BudgetUsage {
             is_size_uncertain: inventory.depends_on_inferred_scale(budget),
             ..BudgetUsage::default()
         };
 
-        for pod in self.budget_pods(budget) {
-            let replica = self.replica(pod);
+        for pod in self.cluster.pods.budget_pods(budget) {
+            let replica = self.cluster.pods[pod];
             let facts = inventory.pod(pod);
             let is_replacement = replica.removal.is_some() || facts.role == Some(Role::Unassigned);
             if replica.stage != Stage::Absent {
                 usage.pods += 1;
             }
 
-            if self.lacks_disk(pod) {
+            if self.disks.lacks_disk(pod) {
                 usage.pending += 1;
                 usage.first_pending.get_or_insert(pod);
                 continue;

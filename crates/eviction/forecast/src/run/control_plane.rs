@@ -5,7 +5,8 @@
 use belay_messages::wording::list_at_most;
 use belay_scheduler::drain::NodeIndex;
 
-use super::Run;
+use super::cluster::Cluster;
+use super::recorder::Recorder;
 use crate::advice;
 use crate::facts::ControlPlane;
 use crate::report::{Finding, FindingReason, Impact, Role, WorkloadId};
@@ -127,50 +128,35 @@ impl ComponentLoss<'_> {
     }
 }
 
-impl Run<'_> {
-    /// Reports the loss that a node's reboot or deletion causes. All nodes in progress can be unavailable together.
-    pub(super) fn check_control_plane(&mut self, node: NodeIndex) {
-        let plane = &self.inventory.control_plane;
-        if !plane.nodes.contains(&self.node_name(node)) {
-            return;
+/// Reports the loss that the absence of these nodes causes, and returns whether it did. Unless `is_outage`, it
+/// skips a component without a spare member. If both components qualify, it reports only etcd.
+pub(super) fn report_control_plane(
+    cluster: &Cluster<'_>,
+    recorder: &mut Recorder<'_>,
+    nodes: &[NodeIndex],
+    is_outage: bool,
+) -> bool {
+    let plane = &cluster.inventory.control_plane;
+    let absent: Vec<String> = nodes.iter().map(|node| cluster.node_name(*node)).collect();
+    let first_loss = Component::all(plane)
+        .into_iter()
+        .find_map(|component| component.loss_without(&absent, is_outage));
+    let Some(loss) = first_loss else {
+        return false;
+    };
+
+    let subject = WorkloadId::cluster_scoped("ControlPlane", loss.component.name);
+    let findings = &mut recorder.findings.others;
+    match findings
+        .iter_mut()
+        .find(|finding| finding.workload == subject)
+    {
+        Some(earlier) => {
+            earlier.nodes.extend(loss.gone);
+            earlier.nodes.sort_unstable();
+            earlier.nodes.dedup();
         }
-
-        let in_progress: Vec<NodeIndex> = self
-            .drains
-            .active
-            .keys()
-            .chain(self.drain_command.maintenances.keys())
-            .copied()
-            .chain([node])
-            .collect();
-        self.report_control_plane(&in_progress, false);
+        None => findings.push(loss.into_finding(subject, plane.is_inferred, is_outage)),
     }
-
-    /// Reports the loss that the absence of these nodes causes, and returns whether it did. Unless `is_outage`, it
-    /// skips a component without a spare member. If both components qualify, it reports only etcd.
-    pub(super) fn report_control_plane(&mut self, nodes: &[NodeIndex], is_outage: bool) -> bool {
-        let plane = &self.inventory.control_plane;
-        let absent: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
-        let first_loss = Component::all(plane)
-            .into_iter()
-            .find_map(|component| component.loss_without(&absent, is_outage));
-        let Some(loss) = first_loss else {
-            return false;
-        };
-
-        let subject = WorkloadId::cluster_scoped("ControlPlane", loss.component.name);
-        let findings = &mut self.findings.others;
-        match findings
-            .iter_mut()
-            .find(|finding| finding.workload == subject)
-        {
-            Some(earlier) => {
-                earlier.nodes.extend(loss.gone);
-                earlier.nodes.sort_unstable();
-                earlier.nodes.dedup();
-            }
-            None => findings.push(loss.into_finding(subject, plane.is_inferred, is_outage)),
-        }
-        true
-    }
+    true
 }

@@ -3,36 +3,34 @@
 use belay_holds::handover::default_policy::reason_to_allow;
 use belay_scheduler::drain::PodIndex;
 
-use super::Run;
-use super::health::Stage;
+use super::cluster::Cluster;
+use super::pods::Stage;
 
-impl Run<'_> {
-    fn has_default_policy(&self, pod: PodIndex) -> bool {
-        let handover = self.inventory.pod(pod).handover;
-        handover.is_some_and(|handover| handover.is_default_policy)
+fn has_default_policy(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    let handover = cluster.inventory.pod(pod).handover;
+    handover.is_some_and(|handover| handover.is_default_policy)
+}
+
+/// Returns whether the default policy protects the pod, but would not hold its eviction now.
+pub(super) fn is_exempt_by_default(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    if !has_default_policy(cluster, pod) {
+        return false;
     }
 
-    /// Returns whether the default policy protects the pod, but would not hold its eviction now.
-    pub(super) fn is_exempt_by_default(&self, pod: PodIndex) -> bool {
-        if !self.has_default_policy(pod) {
-            return false;
-        }
+    let remains = |other: &PodIndex| {
+        let replica = cluster.pods[*other];
+        let is_on_stable_node =
+            matches!(replica.stage, Stage::Bound(node) if !cluster.state.is_cordoned(node));
+        replica.is_ready && is_on_stable_node && replica.stage != cluster.pods[pod].stage
+    };
+    let has_other_pod = cluster.pods.siblings(pod).iter().any(remains);
+    reason_to_allow(cluster.inventory.budget_effect(pod), has_other_pod).is_some()
+}
 
-        let remains = |other: &PodIndex| {
-            let replica = self.replica(*other);
-            let is_on_stable_node =
-                matches!(replica.stage, Stage::Bound(node) if !self.state.is_cordoned(node));
-            replica.is_ready && is_on_stable_node && replica.stage != self.replica(pod).stage
-        };
-        let has_other_pod = self.siblings(pod).iter().any(remains);
-        reason_to_allow(self.inventory.budget_effect(pod), has_other_pod).is_some()
-    }
-
-    /// Returns whether the pod's hold ends as soon as it stalls, even if the pod is the last.
-    pub(super) fn must_progress(&self, pod: PodIndex) -> bool {
-        let is_by_karpenter = self
-            .drain_of(pod)
-            .is_some_and(|drain| drain.strategy.uses_node_pools);
-        self.has_default_policy(pod) && !is_by_karpenter
-    }
+/// Returns whether the pod's hold ends as soon as it stalls, even if the pod is the last.
+pub(super) fn must_progress(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    let is_by_karpenter = cluster
+        .drain_of(pod)
+        .is_some_and(|drain| drain.strategy.uses_node_pools);
+    has_default_policy(cluster, pod) && !is_by_karpenter
 }

@@ -6,21 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_holds::evictors::{Cordons, DrainStrategy};
-use belay_holds::order::ClientOrder;
+use belay_holds::evictors::Cordons;
 use belay_holds::view::STALL_WAIT;
-use belay_kube_rules::eviction::{BudgetCheck, ClientRules};
+use belay_kube_rules::eviction::BudgetCheck;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
-use super::Run;
-use super::eviction::Denial;
-use super::health::{Cause, Departure, Stage};
+use super::active_drains::ActiveDrain;
+use super::denials::Denial;
+use super::finished::FinishedRun;
+use super::pods::{Cause, Stage};
 use super::queue::EventKind;
-use crate::report::{ClientSettings, LongestWait, NodeResult, PodOutcome};
-
-/// How many Pending pods are retried after a node that remains cordoned. Such a node frees no capacity, and retrying all
-/// would take quadratic time.
-const MAX_BACKLOG: usize = 64;
+use super::{Run, control_plane, data_loss, grace, ongoing};
+use crate::report::{ClientSettings, NodeResult, PodOutcome};
 
 /// What happens to a node after its drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,114 +29,41 @@ pub(crate) enum Afterward {
     Deleted,
 }
 
-/// How long the drains of a forecast take.
-#[derive(Default)]
-pub(crate) struct DrainTimes {
-    /// The second in which the last node is finished.
-    pub(crate) end: u64,
-    pub(crate) longest_wait: Option<LongestWait>,
-}
-
-/// The drains in progress, and what applies to all drains of the run.
-#[derive(Default)]
-pub(super) struct Drains {
-    pub(super) active: BTreeMap<NodeIndex, ActiveDrain>,
-    /// The nodes that the client can drain in another order than the simulated one.
-    pub(super) unordered_nodes: BTreeSet<NodeIndex>,
-    /// Several nodes are drained concurrently, so the order of their events is not known.
-    pub(super) is_racing: bool,
-    /// A drain was blocked, and its pods are assumed to be deleted.
-    pub(super) has_assumed_deletion: bool,
-    /// For each webhook that had no backend when it received evictions, the nodes of those evictions.
-    pub(super) failed_webhooks: BTreeMap<usize, BTreeSet<String>>,
-    /// The drained nodes for whose held pods Karpenter launches another node.
-    pub(super) extra_nodes: BTreeSet<NodeIndex>,
-}
-
-/// A drain in progress.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-pub(super) struct ActiveDrain {
-    /// The position in the forecast's nodes.
-    entry: usize,
-    pub(super) start: u64,
-    pods: Vec<PodIndex>,
-    /// The pods that are still on the node.
-    pub(super) remaining: BTreeSet<PodIndex>,
-    /// The pods of `belay drain`. It is empty for any other client.
-    pub(super) departures: BTreeMap<PodIndex, Departure>,
-    pub(super) rules: ClientRules,
-    pub(super) strategy: DrainStrategy,
-    pub(super) order: ClientOrder,
-    /// The webhook has held one of the pods.
-    pub(super) has_held: bool,
-    /// How long the client waits for the node to be empty.
-    pub(super) timeout: Option<u64>,
-    /// The client removes the remaining pods after the timeout.
-    pub(super) forces: bool,
-    /// The client deletes or reinstalls the node afterward.
-    pub(super) erases_node: bool,
-    /// An eviction can still be denied.
-    is_evicting: bool,
-    result: NodeResult,
-}
-
-impl ActiveDrain {
-    /// Returns when the client stops retrying the evictions, if it still retries them.
-    fn deadline(&self) -> Option<u64> {
-        if !self.is_evicting {
-            return None;
-        }
-        self.timeout
-            .map(|seconds| self.start.saturating_add(seconds))
-    }
-
-    /// Records that a pod does not leave in time.
-    pub(super) fn fail(&mut self) {
-        if self.result != NodeResult::Blocked {
-            self.result = if self.forces {
-                NodeResult::Forced
-            } else {
-                NodeResult::Blocked
-            };
-        }
-    }
-}
-
-impl Run<'_> {
+impl<'a> Run<'a> {
     /// Drains all targets. Unless `are_named` is set, the real client can choose another order. The caller always sets
     /// it for Cluster Autoscaler.
     pub(crate) fn drain_targets(
-        &mut self,
+        mut self,
         client: &ClientSettings,
         afterward: Afterward,
         are_named: bool,
-    ) -> DrainTimes {
+    ) -> FinishedRun<'a> {
         let model = self.inventory.model;
-        self.drains.is_racing = client.parallel > 1;
+        self.cluster.drains.is_racing = client.parallel > 1;
         if !are_named {
-            self.drains.unordered_nodes.extend(model.targets());
+            self.cluster.drains.unordered_nodes.extend(model.targets());
         }
         self.continue_input();
-        self.report_stranded_pods();
+        ongoing::report_stranded_pods(&self.cluster, &mut self.recorder);
 
         let mut surge_nodes = model
             .targets()
             .iter()
             .filter_map(|node| model.surge_node(*node));
         for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
-            self.state.join(surge_node);
+            self.cluster.state.join(surge_node);
         }
         self.cordon_in_advance(client, afterward, are_named);
 
         let mut waiting = model.targets().iter().copied();
         loop {
-            let free_slots = client.parallel as usize - self.drains.active.len();
+            let free_slots = client.parallel as usize - self.cluster.drains.len();
             let starting: Vec<NodeIndex> = waiting.by_ref().take(free_slots).collect();
             if client.surge > 0 {
                 self.retry_backlog(true);
             }
             self.start_drains(&starting, client);
-            if self.drains.active.is_empty() {
+            if self.cluster.drains.is_empty() {
                 break;
             }
 
@@ -154,7 +78,7 @@ impl Run<'_> {
 
             if afterward == Afterward::Deleted {
                 for surge_node in surge_nodes.by_ref().take(ended.len()) {
-                    self.state.join(surge_node);
+                    self.cluster.state.join(surge_node);
                 }
             }
         }
@@ -163,49 +87,18 @@ impl Run<'_> {
     }
 
     /// Lets the last replacements start, and reports what has not recovered by then.
-    pub(super) fn finish_drains(&mut self) -> DrainTimes {
-        let end = self.now;
+    pub(super) fn finish_drains(mut self) -> FinishedRun<'a> {
+        let end = self.cluster.now;
 
-        if !self.replacements.parked.is_empty() {
-            self.replacements
-                .backlog
-                .splice(..0, self.replacements.parked.drain(..));
+        if self.cluster.pending.unpark() {
             self.retry_backlog(false);
         }
         self.run_until(u64::MAX);
 
         self.report_unrecovered(false);
-        self.report_eviction_webhooks();
-        DrainTimes {
-            end,
-            longest_wait: self.terminations.longest_wait.take(),
-        }
-    }
-
-    /// Returns the drain of the node that the pod, or its latest replacement, runs on.
-    pub(super) fn drain_of(&self, pod: PodIndex) -> Option<&ActiveDrain> {
-        let Stage::Bound(node) = self.replica(pod).stage else {
-            return None;
-        };
-        self.drains.active.get(&node)
-    }
-
-    /// Returns how long the client waits for the pod's node to be empty.
-    pub(super) fn drain_timeout(&self, pod: PodIndex) -> Option<u64> {
-        self.drain_of(pod)?.timeout
-    }
-
-    /// Returns whether Cluster Autoscaler drains the pod's node.
-    pub(super) fn is_in_scale_down(&self, pod: PodIndex) -> bool {
-        self.drain_of(pod)
-            .is_some_and(|drain| drain.strategy.scales_down)
-    }
-
-    /// Records that a pod does not leave the node in time, if the node is draining.
-    pub(super) fn fail_drain(&mut self, node: NodeIndex) {
-        if let Some(drain) = self.drains.active.get_mut(&node) {
-            drain.fail();
-        }
+        self.api_server
+            .report_eviction_webhooks(&self.cluster, &mut self.recorder);
+        FinishedRun::after_drains(self, end)
     }
 
     /// Schedules the events of the evictable pods that are starting or terminating in the input, and adds those without
@@ -213,18 +106,19 @@ impl Run<'_> {
     pub(super) fn continue_input(&mut self) {
         let inventory = self.inventory;
         for pod in inventory.pods().filter(|pod| inventory.is_evictable(*pod)) {
-            let replica = self.replica(pod);
+            let replica = self.cluster.pods[pod];
             let facts = inventory.pod(pod);
             if let Some(node) = replica.terminating_on {
-                self.terminations.pods.insert((pod, node));
+                self.cluster.terminating.insert((pod, node));
                 if !facts.termination.is_stuck() {
-                    self.schedule(self.stop_seconds(pod), pod, EventKind::Gone(node));
+                    let gone = grace::stop_seconds(&self.cluster, pod);
+                    self.schedule(gone, pod, EventKind::Gone(node));
                 }
             } else if replica.stage == Stage::Unplaced {
-                self.replacements.backlog.push(pod);
+                self.cluster.pending.backlog.push(pod);
             } else if facts.is_starting && matches!(replica.stage, Stage::Bound(_)) {
                 let startup = inventory.startup_seconds(pod);
-                let starting = self.replica_mut(pod);
+                let starting = &mut self.cluster.pods[pod];
                 starting.is_certain = false;
                 starting.fast_ready = startup;
                 self.schedule(startup, pod, EventKind::Ready);
@@ -247,7 +141,7 @@ impl Run<'_> {
         }
 
         for node in model.targets() {
-            self.state.cordon(*node);
+            self.cluster.state.cordon(*node);
         }
     }
 
@@ -258,7 +152,7 @@ impl Run<'_> {
         for &node in model.targets() {
             let is_first_of_zone = zones.insert(model.zone(node));
             if is_first_of_zone && let Some(surge_node) = model.surge_node(node) {
-                self.state.join(surge_node);
+                self.cluster.state.join(surge_node);
             }
         }
     }
@@ -267,27 +161,28 @@ impl Run<'_> {
     /// [`Self::advance_drain_command`].
     pub(super) fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
         for node in nodes {
-            self.state.cordon(*node);
+            self.cluster.state.cordon(*node);
             // If this node has the replacement of a held pod, the drain evicts it, and the hold waits for another one.
-            for pod in self.state.pods_on(*node) {
+            for pod in self.cluster.state.pods_on(*node) {
                 if self.lose_surge_pod(pod, *node) {
-                    self.state.remove(pod, *node);
+                    self.cluster.state.remove(pod, *node);
                 }
             }
         }
-        self.run_until(self.now);
-        self.shortages.fast_clock.skip_to(self.now);
+        self.run_until(self.cluster.now);
+        self.cluster.fast_clock.skip_to(self.cluster.now);
 
         let mut evicted = Vec::new();
         for node in nodes {
             let drain = self.new_drain(*node, client);
             evicted.extend(drain.pods.iter().map(|pod| (*pod, *node)));
-            self.drains.active.insert(*node, drain);
+            self.cluster.drains.insert(*node, drain);
         }
 
         // Check the webhooks first, as if all requests were sent before any of them can stop a webhook's backend.
         for (pod, node) in &evicted {
-            self.check_eviction_webhooks(*pod, *node);
+            self.api_server
+                .check_eviction_webhooks(&mut self.cluster, *pod, *node);
         }
 
         // A pinned pod also waits for the holds that concurrent requests are about to start.
@@ -299,7 +194,7 @@ impl Run<'_> {
             self.start_drain_command(*node, pods);
         } else {
             for (pod, node) in evicted {
-                if self.terminations.contains(pod, node) {
+                if self.cluster.is_terminating(pod, node) {
                     self.await_terminating(pod, node);
                 } else {
                     self.request_eviction(pod);
@@ -312,7 +207,14 @@ impl Run<'_> {
 
     /// Creates the state of a drain that starts now, and its entry in the result.
     fn new_drain(&mut self, node: NodeIndex, client: &ClientSettings) -> ActiveDrain {
-        let pods = self.add_entry(self.node_name(node), NodeResult::Drained, &[node]);
+        let pods = self.cluster.evictable_pods(&[node]);
+        let entry = self.recorder.add_entry(
+            self.cluster.node_name(node),
+            NodeResult::Drained,
+            self.cluster.now,
+            &pods,
+        );
+
         let strategy = *client.name.strategy;
         // `belay drain` is simulated without its timeout, because the estimates assume whole grace periods, and that
         // timeout stops the run safely.
@@ -323,8 +225,8 @@ impl Run<'_> {
         };
 
         let mut drain = ActiveDrain {
-            entry: self.nodes.len() - 1,
-            start: self.now,
+            entry,
+            start: self.cluster.now,
             remaining: pods.iter().copied().collect(),
             pods,
             departures: BTreeMap::new(),
@@ -354,7 +256,7 @@ impl Run<'_> {
         for &pod in &drain.pods {
             let retries_for = period.saturating_sub(self.inventory.pod(pod).grace_seconds.into());
             self.schedule(
-                self.now.saturating_add(retries_for),
+                self.cluster.now.saturating_add(retries_for),
                 pod,
                 EventKind::Expires,
             );
@@ -373,7 +275,7 @@ impl Run<'_> {
                 return ended;
             }
             if !self.advance(None) {
-                return self.drains.active.keys().copied().collect();
+                return self.cluster.drains.nodes().collect();
             }
         }
     }
@@ -381,31 +283,25 @@ impl Run<'_> {
     /// Checks the evictions of each drain that is still evicting, and returns the nodes that have no pods left.
     pub(super) fn ended_drains(&mut self) -> Vec<NodeIndex> {
         let evicting: Vec<NodeIndex> = self
+            .cluster
             .drains
-            .active
-            .iter()
-            .filter(|(_, drain)| drain.is_evicting)
-            .map(|(node, _)| *node)
+            .evicting()
+            .map(|(node, _)| node)
             .collect();
         for node in evicting {
             self.check_evictions(node, false);
         }
 
-        self.drains
-            .active
-            .iter()
-            .filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty())
-            .map(|(node, _)| *node)
-            .collect()
+        self.cluster.drains.ended()
     }
 
     /// Continues until the next event or timeout, and at most to the second `until`. Without any of these, it treats
     /// the oldest drain that is still evicting as stalled. Returns false if there is no such drain either.
     pub(super) fn advance(&mut self, until: Option<u64>) -> bool {
         let deadline = self
+            .cluster
             .drains
-            .active
-            .values()
+            .iter()
             .filter_map(ActiveDrain::deadline)
             .chain(until)
             .min();
@@ -413,18 +309,17 @@ impl Run<'_> {
             return true;
         }
         if let Some(deadline) = deadline {
-            self.now = self.now.max(deadline);
+            self.cluster.now = self.cluster.now.max(deadline);
             return true;
         }
 
         // Nothing can change anymore. The other drains may continue once the oldest one is resolved.
         let oldest = self
+            .cluster
             .drains
-            .active
-            .iter()
-            .filter(|(_, drain)| drain.is_evicting)
+            .evicting()
             .min_by_key(|(_, drain)| drain.entry);
-        let Some((&node, _)) = oldest else {
+        let Some((node, _)) = oldest else {
             return false;
         };
         self.check_evictions(node, true);
@@ -433,17 +328,20 @@ impl Run<'_> {
 
     /// Deletes a pod whose eviction is still denied when only its grace period is left.
     pub(super) fn expire(&mut self, pod: PodIndex) {
-        let Some(denial) = self.denied.get(pod) else {
+        let Some(denial) = self.cluster.denied.get(pod) else {
             return;
         };
-        let Stage::Bound(node) = self.replica(pod).stage else {
+        let Stage::Bound(node) = self.cluster.pods[pod].stage else {
             return;
         };
 
-        let denial = self.protection(pod).map_or(denial, Denial::Protected);
-        self.report_denials(node, &[(pod, denial)]);
-        self.fail_drain(node);
-        if self.replica(pod).is_replaced {
+        let denial = self
+            .cluster
+            .protection(pod)
+            .map_or(denial, Denial::Protected);
+        self.block_reporter().report_denials(node, &[(pod, denial)]);
+        self.cluster.drains.fail(node);
+        if self.cluster.pods[pod].is_replaced {
             self.remove_replaced(pod);
         } else {
             self.delete_denied(pod, Cause::Forced);
@@ -453,7 +351,7 @@ impl Run<'_> {
     fn delete_denied(&mut self, pod: PodIndex, cause: Cause) {
         self.cancel_handover(pod);
         self.remove(pod, cause);
-        self.set_outcome(pod, PodOutcome::Blocked);
+        self.recorder.set_outcome(pod, PodOutcome::Blocked);
     }
 
     /// Ends the evictions of a drain if none is denied or queued, if its deadline has passed, or if it `is_stalled` and
@@ -462,28 +360,31 @@ impl Run<'_> {
     fn check_evictions(&mut self, node: NodeIndex, is_stalled: bool) {
         // Without a denial, only `belay drain` itself can be waiting.
         let has_denial = self
+            .cluster
             .denied
             .iter()
-            .any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
+            .any(|(pod, _)| self.cluster.pods[pod].stage == Stage::Bound(node));
         let awaits_recovery = is_stalled && !has_denial;
         if awaits_recovery && self.inventory.is_drain_command {
             // The command needs this long to see that a replacement does not start.
-            self.now += STALL_WAIT.unsigned_abs().as_secs();
+            self.cluster.now += STALL_WAIT.unsigned_abs().as_secs();
         }
         let is_queued = self.advance_drain_command(node, awaits_recovery);
         let is_stalled = is_stalled && has_denial;
 
-        let Some(drain) = self.drains.active.get(&node) else {
+        let Some(drain) = self.cluster.drains.get(node) else {
             return;
         };
         let denied: Vec<(PodIndex, Denial)> = drain
             .remaining
             .iter()
-            .filter(|pod| self.replica(**pod).stage == Stage::Bound(node))
-            .filter_map(|pod| Some((*pod, self.denied.get(*pod)?)))
+            .filter(|pod| self.cluster.pods[**pod].stage == Stage::Bound(node))
+            .filter_map(|pod| Some((*pod, self.cluster.denied.get(*pod)?)))
             .collect();
         let is_waiting = is_queued || !denied.is_empty();
-        let has_time_left = drain.deadline().is_none_or(|deadline| deadline > self.now);
+        let has_time_left = drain
+            .deadline()
+            .is_none_or(|deadline| deadline > self.cluster.now);
         if is_waiting && has_time_left && !is_stalled {
             return;
         }
@@ -492,16 +393,15 @@ impl Run<'_> {
         // not block the drain.
         let forces = drain.forces;
         if !forces && !is_stalled && has_temporary_denial(&denied) {
-            self.drains
-                .active
-                .entry(node)
-                .and_modify(|drain| drain.timeout = None);
+            if let Some(drain) = self.cluster.drains.get_mut(node) {
+                drain.timeout = None;
+            }
             return;
         }
 
-        let has_blocking_daemon = self.report_blocking_daemons(node);
-        self.report_denials(node, &denied);
-        if let Some(drain) = self.drains.active.get_mut(&node) {
+        let has_blocking_daemon = self.block_reporter().report_blocking_daemons(node);
+        self.block_reporter().report_denials(node, &denied);
+        if let Some(drain) = self.cluster.drains.get_mut(node) {
             drain.is_evicting = is_queued;
             if has_blocking_daemon || !denied.is_empty() {
                 drain.fail();
@@ -521,7 +421,7 @@ impl Run<'_> {
             Cause::Assumed
         };
         if cause == Cause::Assumed {
-            self.drains.has_assumed_deletion = true;
+            self.cluster.drains.has_assumed_deletion = true;
         }
 
         for (pod, _) in denied {
@@ -532,24 +432,25 @@ impl Run<'_> {
 
     /// Removes a drain from those in progress, and completes its entry in the result.
     pub(super) fn finish_drain(&mut self, node: NodeIndex) {
-        let Some(drain) = self.drains.active.remove(&node) else {
+        let Some(drain) = self.cluster.drains.remove(node) else {
             return;
         };
 
         if drain.erases_node && drain.result != NodeResult::Blocked {
-            self.report_idle_volume(node);
+            data_loss::report_idle_volume(&self.cluster, &mut self.recorder, node);
         }
-        self.record_handovers(node, &drain.departures);
+        self.plan
+            .record_handovers(&self.cluster, &self.recorder, node, &drain.departures);
         self.mark_race_winners(&drain.pods);
         // Concurrent drains can all notice in the same second that their pods are gone.
-        if !drain.pods.is_empty() && !self.drains.is_racing {
-            self.shortages.fast_clock.finish_drain();
+        if !drain.pods.is_empty() && !self.cluster.drains.is_racing {
+            self.cluster.fast_clock.finish_drain();
         }
 
-        let entry = &mut self.nodes[drain.entry];
-        entry.result = drain.result;
-        entry.estimated_seconds =
-            (drain.result != NodeResult::Blocked).then_some(self.now - drain.start);
+        let seconds =
+            (drain.result != NodeResult::Blocked).then_some(self.cluster.now - drain.start);
+        self.recorder
+            .finish_entry(drain.entry, drain.result, seconds);
     }
 
     /// Marks the placed replacements as uncertain if a replacement of another workload could have taken their capacity.
@@ -558,35 +459,43 @@ impl Run<'_> {
         for pod in pods {
             let workload = inventory.pod(*pod).workload;
             let has_rival = self
-                .replacements
+                .cluster
+                .pending
                 .unplaced
                 .iter()
                 .any(|other| inventory.pod(*other).workload != workload);
-            if has_rival && matches!(self.replica(*pod).stage, Stage::Bound(_)) {
-                self.replica_mut(*pod).is_certain = false;
+            if has_rival && matches!(self.cluster.pods[*pod].stage, Stage::Bound(_)) {
+                self.cluster.pods[*pod].is_certain = false;
             }
         }
     }
 
     /// Applies `afterward` to the drained nodes, and retries the replacements that are rejected or have no node.
     pub(super) fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward) {
-        for &pod in &self.replacements.unplaced {
+        for &pod in &self.cluster.pending.unplaced {
             let workload = self.inventory.pod(pod).workload;
-            self.findings
-                .add_obstacle(workload, || self.state.obstacle(pod));
+            self.recorder
+                .findings
+                .add_obstacle(workload, || self.cluster.state.obstacle(pod));
         }
         for node in nodes {
             self.release_node(*node, afterward);
         }
 
-        self.retry_rejected();
-        self.replacements
+        self.api_server.retry_rejected(&mut self.cluster);
+        self.cluster
+            .pending
             .backlog
-            .append(&mut self.replacements.unplaced);
-        let waiting = self.replacements.backlog.clone();
+            .append(&mut self.cluster.pending.unplaced);
+        let waiting = self.cluster.pending.backlog.clone();
         self.retry_backlog(afterward == Afterward::Returns);
         if afterward == Afterward::Returns {
-            self.mark_awaiting_node(&waiting, &nodes.iter().copied().collect());
+            self.shortages.mark_awaiting_node(
+                &self.cluster,
+                &mut self.recorder,
+                &waiting,
+                &nodes.iter().copied().collect(),
+            );
         }
 
         self.divide_backlog(afterward);
@@ -595,31 +504,36 @@ impl Run<'_> {
 
     fn release_node(&mut self, node: NodeIndex, afterward: Afterward) {
         // A replacement that tolerates the cordon is on the node again if no other node accepts it.
-        let mut returned = self.state.pods_on(node);
+        let mut returned = self.cluster.state.pods_on(node);
         returned.retain(|pod| {
-            self.inventory.is_evictable(*pod) && self.replica(*pod).stage == Stage::Bound(node)
+            self.inventory.is_evictable(*pod) && self.cluster.pods[*pod].stage == Stage::Bound(node)
         });
         for &pod in &returned {
             let workload = self.inventory.pod(pod).workload;
-            self.findings
-                .add_obstacle(workload, || self.state.obstacle(pod));
+            self.recorder
+                .findings
+                .add_obstacle(workload, || self.cluster.state.obstacle(pod));
         }
 
         match afterward {
             Afterward::Cordoned => {}
             Afterward::Returns => {
-                if !self.inventory.kept_cordons.contains(&self.node_name(node)) {
-                    self.state.uncordon(node);
+                if !self
+                    .inventory
+                    .kept_cordons
+                    .contains(&self.cluster.node_name(node))
+                {
+                    self.cluster.state.uncordon(node);
                 }
                 self.restart_node_pods(node);
             }
             Afterward::Deleted => {
-                for pod in self.state.pods_on(node) {
+                for pod in self.cluster.state.pods_on(node) {
                     self.lose_surge_pod(pod, node);
                 }
-                self.state.delete_node(node);
+                self.cluster.state.delete_node(node);
                 for pod in returned {
-                    self.replica_mut(pod).is_certain = false;
+                    self.cluster.pods[pod].is_certain = false;
                     self.remove(pod, Cause::NodeDeleted);
                 }
             }
@@ -629,23 +543,33 @@ impl Run<'_> {
     /// Decides how often each pod of the backlog is retried from now on.
     fn divide_backlog(&mut self, afterward: Afterward) {
         // The replacements from the drains that are still in progress are retried after every event.
-        let (current, earlier): (Vec<PodIndex>, Vec<PodIndex>) =
-            std::mem::take(&mut self.replacements.backlog)
-                .into_iter()
-                .partition(|pod| {
-                    self.replica(*pod)
-                        .removal
-                        .is_some_and(|removal| self.drains.active.contains_key(&removal.node))
-                });
-        self.replacements.unplaced.extend(current);
-        self.replacements.backlog = earlier;
+        let cluster = &mut self.cluster;
+        cluster.pending.promote_backlog(|pod| {
+            cluster.pods[pod]
+                .removal
+                .is_some_and(|removal| cluster.drains.get(removal.node).is_some())
+        });
 
         if afterward == Afterward::Cordoned {
-            let excess = self.replacements.backlog.len().saturating_sub(MAX_BACKLOG);
-            self.replacements
-                .parked
-                .extend(self.replacements.backlog.drain(..excess));
+            cluster.pending.park_excess();
         }
+    }
+
+    /// Reports the loss that a node's reboot or deletion causes. All nodes in progress can be unavailable together.
+    pub(super) fn check_control_plane(&mut self, node: NodeIndex) {
+        let plane = &self.inventory.control_plane;
+        if !plane.nodes.contains(&self.cluster.node_name(node)) {
+            return;
+        }
+
+        let in_progress: Vec<NodeIndex> = self
+            .cluster
+            .drains
+            .nodes()
+            .chain(self.maintenances.nodes())
+            .chain([node])
+            .collect();
+        control_plane::report_control_plane(&self.cluster, &mut self.recorder, &in_progress, false);
     }
 }
 

@@ -4,11 +4,11 @@ use belay_holds::handover::wait::{self, Evidence};
 use belay_holds::policy::Mode;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
-use super::Run;
-use super::eviction::Denial;
-use super::health::{Cause, Stage};
-use super::holds::REJECTED_SECONDS;
+use super::denials::Denial;
+use super::holds::{self, REJECTED_SECONDS};
+use super::pods::{Cause, Stage};
 use super::queue::EventKind;
+use super::{Run, default_policy};
 use crate::report::PodOutcome;
 
 /// Added to the restarted timeout of a pod that waits for its turn.
@@ -18,56 +18,59 @@ impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
         let deadline = self.hold_deadline(pod, limit);
-        self.denied.set(pod, Denial::handover_until(deadline));
-        self.replica_mut(pod).held_since = Some(self.now);
-        self.note_hold(pod);
+        self.cluster.denied.hold_until(pod, deadline);
+        self.cluster.pods[pod].held_since = Some(self.cluster.now);
+        self.cluster.note_hold(pod);
 
         self.schedule(deadline, pod, EventKind::HandoverExpires);
-        self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
-        self.check_hold_limit(pod, None, limit);
+        self.schedule_in(REJECTED_SECONDS, pod, EventKind::RejectionLasts);
+        holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
     }
 
     /// Returns when a hold with this limit expires, which is before the pod's node terminates.
     fn hold_deadline(&self, pod: PodIndex, limit: u64) -> u64 {
-        let deadline = self.now + limit;
-        if let Some(drain) = self.drain_of(pod)
-            && let Some(seconds) = self.termination_limit(pod)
+        let deadline = self.cluster.now + limit;
+        if let Some(drain) = self.cluster.drain_of(pod)
+            && let Some(seconds) = self.cluster.termination_limit(pod)
         {
             return drain
                 .start
                 .saturating_add(seconds)
-                .clamp(self.now, deadline);
+                .clamp(self.cluster.now, deadline);
         }
         deadline
     }
 
     /// Releases a held pod whose replacement the API server still rejects, unless the hold has a reason to continue.
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
-        let lacks_replacement = self.denied.get(pod).is_some_and(Denial::awaits_surge_pod);
+        let lacks_replacement = self.cluster.denied.awaits_surge_pod(pod);
         if !lacks_replacement || !self.has_surge_slot(pod) {
             return;
         }
         let evidence = Evidence {
             is_rejected: true,
-            ..self.evidence(pod)
+            ..self.holds.evidence(&self.cluster, pod)
         };
         if wait::reason(&evidence).is_some() {
             return;
         }
 
-        if self.create_pod(pod).is_ok() {
-            self.admission.cancel(pod);
+        if self.api_server.create_pod(&self.cluster, pod).is_ok() {
+            self.api_server.quotas.cancel(pod);
             return;
         }
 
         // Belay waits for the quota that the workload's terminating pods use.
         let has_terminating_pod = self
+            .cluster
+            .pods
             .siblings(pod)
             .iter()
-            .any(|member| self.replica(*member).terminating_on.is_some());
+            .any(|member| self.cluster.pods[*member].terminating_on.is_some());
         if has_terminating_pod {
-            self.note_progress(pod, REJECTED_SECONDS + 1);
-            self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
+            self.holds
+                .note_progress(&self.cluster, pod, REJECTED_SECONDS + 1);
+            self.schedule_in(REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         } else {
             self.release_handover(pod);
         }
@@ -76,6 +79,7 @@ impl Run<'_> {
     /// Places the replacements of held pods, as far as `surgeReplicas`, admission and capacity allow.
     pub(super) fn place_surge_pods(&mut self) {
         let waiting: Vec<PodIndex> = self
+            .cluster
             .denied
             .iter()
             .filter(|(_, denial)| denial.awaits_surge_pod())
@@ -93,18 +97,20 @@ impl Run<'_> {
         let handover = inventory.pod(pod).handover;
 
         // An earlier replacement can have preempted the pod.
-        let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else {
+        let Some(Denial::Handover { deadline, .. }) = self.cluster.denied.get(pod) else {
             return;
         };
-        let Stage::Bound(origin) = self.replica(pod).stage else {
+        let Stage::Bound(origin) = self.cluster.pods[pod].stage else {
             return;
         };
-        if self.is_exempt_by_default(pod) && self.protection(pod).is_none() {
-            self.set_outcome(pod, PodOutcome::Waits);
+        if default_policy::is_exempt_by_default(&self.cluster, pod)
+            && self.cluster.protection(pod).is_none()
+        {
+            self.recorder.set_outcome(pod, PodOutcome::Waits);
             self.check_budgets(pod);
             return;
         }
-        if !self.has_surge_slot(pod) || self.create_pod(pod).is_err() {
+        if !self.has_surge_slot(pod) || self.api_server.create_pod(&self.cluster, pod).is_err() {
             return;
         }
 
@@ -112,40 +118,42 @@ impl Run<'_> {
         // affinity, which must still see a held pod.
         let is_marked = handover.is_some_and(|handover| handover.can_mark_pod);
         if is_marked && !inventory.model.has_required_affinity(pod) {
-            self.state.terminate(pod);
+            self.cluster.state.terminate(pod);
         }
         let placement = self.place_or_preempt(pod, origin);
-        self.replica_mut(pod).is_surge_unschedulable = placement.is_none();
+        self.cluster.pods[pod].is_surge_unschedulable = placement.is_none();
         let Some((placed, victims_gone)) = placement else {
             // The next attempt creates the pod again.
-            self.admission.cancel(pod);
+            self.api_server.quotas.cancel(pod);
             return;
         };
 
         let surge = Some(placed.node);
-        self.denied.set(pod, Denial::Handover { deadline, surge });
+        self.cluster
+            .denied
+            .set(pod, Denial::Handover { deadline, surge });
         if !placed.is_only_choice {
-            self.replica_mut(pod).is_certain = false;
+            self.cluster.pods[pod].is_certain = false;
         }
 
         let seconds =
             victims_gone + self.startup_seconds(pod, placed) + inventory.availability_delay(pod);
-        self.note_startup(pod, seconds);
+        self.holds.note_startup(&self.cluster, pod, seconds);
         // Only Detach counts a replacement on the node that is being drained.
         let is_detached = handover.is_some_and(|handover| handover.mode == Mode::Detach);
         if inventory.becomes_ready(pod) && (is_detached || placed.node != origin) {
-            self.schedule(self.now + seconds, pod, EventKind::SurgeAvailable);
+            self.schedule_in(seconds, pod, EventKind::SurgeAvailable);
         }
     }
 
     /// Removes a held pod whose replacement is available. If its budgets prevent that, it is released instead.
     pub(super) fn complete_handover(&mut self, pod: PodIndex) {
-        if !self.denied.get(pod).is_some_and(Denial::has_surge_pod) {
+        if !self.cluster.denied.has_surge_pod(pod) {
             return;
         }
 
-        if self.protection(pod).is_some() {
-            self.replica_mut(pod).is_replaced = true;
+        if self.cluster.protection(pod).is_some() {
+            self.cluster.pods[pod].is_replaced = true;
         } else if self.is_handover_denied(pod) {
             self.release_handover(pod);
         } else {
@@ -157,26 +165,28 @@ impl Run<'_> {
     pub(super) fn remove_replaced(&mut self, pod: PodIndex) {
         let Some(Denial::Handover {
             surge: Some(node), ..
-        }) = self.denied.get(pod)
+        }) = self.cluster.denied.get(pod)
         else {
             return;
         };
 
         let inventory = self.inventory;
         self.start_termination(pod, Cause::HandedOver);
-        let replica = self.replica_mut(pod);
+        let replica = &mut self.cluster.pods[pod];
         replica.stage = Stage::Bound(node);
         replica.fast_ready = 0;
-        self.health.set_ready(inventory, pod, true);
+        self.cluster.pods.set_ready(pod, true);
 
-        let row = self.replica(pod).row;
-        let name = self.node_name(node);
+        let row = self.recorder.row(pod);
+        let name = self.cluster.node_name(node);
         let delay = inventory.availability_delay(pod);
-        self.set_outcome_unless_blocked(row, PodOutcome::HandedOver);
-        self.update_row(row, |row, seconds| {
-            row.to = Some(name);
-            row.ready_seconds = Some(seconds.saturating_sub(delay));
-        });
+        self.recorder
+            .set_outcome_unless_blocked(row, PodOutcome::HandedOver);
+        self.recorder
+            .update_row_at(row, self.cluster.now, |row, seconds| {
+                row.to = Some(name);
+                row.ready_seconds = Some(seconds.saturating_sub(delay));
+            });
 
         self.restart_timeouts(pod);
     }
@@ -186,13 +196,15 @@ impl Run<'_> {
     fn is_handover_denied(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
         let has_broken_pod = || {
-            self.siblings(pod)
+            self.cluster
+                .pods
+                .siblings(pod)
                 .iter()
                 .any(|other| !inventory.becomes_ready(*other))
         };
 
         match inventory.pod(pod).handover.map(|handover| handover.mode) {
-            Some(Mode::Detach) => self.is_denied_by_budgets_with(pod, 1),
+            Some(Mode::Detach) => self.cluster.is_denied_by_budgets_with(pod, 1),
             // A scale-down would remove the unready pod instead. The surge also raises the count that a budget expects.
             Some(Mode::Scale) if has_broken_pod() => {
                 let is_relative = inventory
@@ -201,7 +213,7 @@ impl Run<'_> {
                     .iter()
                     .any(|budget| inventory.uses_scale(*budget));
                 let added = u32::from(!is_relative);
-                self.is_denied_by_budgets_with(pod, added)
+                self.cluster.is_denied_by_budgets_with(pod, added)
             }
             _ => false,
         }
@@ -209,11 +221,11 @@ impl Run<'_> {
 
     /// Releases a held pod at its deadline, so that the eviction continues with the budgets.
     pub(super) fn expire_handover(&mut self, pod: PodIndex) {
-        let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else {
+        let Some(Denial::Handover { deadline, .. }) = self.cluster.denied.get(pod) else {
             return;
         };
         // The timeout can have restarted since the event was scheduled.
-        if deadline > self.now {
+        if deadline > self.cluster.now {
             self.schedule(deadline, pod, EventKind::HandoverExpires);
             return;
         }
@@ -223,46 +235,47 @@ impl Run<'_> {
     /// Ends a hold without a handover, and continues the eviction with the budgets.
     pub(super) fn release_handover(&mut self, pod: PodIndex) {
         // No client requests the eviction of a protected pod.
-        if self.protection(pod).is_some() {
+        if self.cluster.protection(pod).is_some() {
             return;
         }
 
         self.cancel_handover(pod);
-        self.set_outcome(pod, PodOutcome::Waits);
+        self.recorder.set_outcome(pod, PodOutcome::Waits);
         self.check_budgets(pod);
     }
 
     /// Removes the replacement of a held pod, if it has one. The pod is replaced as usual after its removal.
     pub(super) fn cancel_handover(&mut self, pod: PodIndex) {
-        if let Some(Denial::Handover { surge, .. }) = self.denied.get(pod) {
-            self.replica_mut(pod).is_certain = false;
+        if let Some(Denial::Handover { surge, .. }) = self.cluster.denied.get(pod) {
+            self.cluster.pods[pod].is_certain = false;
             if let Some(node) = surge {
-                self.state.remove(pod, node);
-                self.release_surge_quota(pod);
+                self.cluster.state.remove(pod, node);
+                self.api_server.release_surge_quota(pod);
             }
         }
     }
 
     /// Lets a held pod wait for another replacement if its current one is on `node`. Returns whether it is.
     pub(super) fn lose_surge_pod(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
-        let Some(Denial::Handover { deadline, surge }) = self.denied.get(pod) else {
+        let Some(Denial::Handover { deadline, surge }) = self.cluster.denied.get(pod) else {
             return false;
         };
         if surge != Some(node) {
             return false;
         }
 
-        self.denied.set(pod, Denial::handover_until(deadline));
-        let replica = self.replica_mut(pod);
+        self.cluster.denied.hold_until(pod, deadline);
+        let replica = &mut self.cluster.pods[pod];
         replica.is_certain = false;
         replica.is_replaced = false;
-        self.release_surge_quota(pod);
+        self.api_server.release_surge_quota(pod);
         true
     }
 
     /// Returns the denials of the pods of a workload.
     fn denials_of(&self, workload: usize) -> Vec<(PodIndex, Denial)> {
-        self.denied
+        self.cluster
+            .denied
             .among(self.inventory.members(workload).iter().copied(), |pod| {
                 self.inventory.pod(pod).workload == workload
             })
@@ -270,7 +283,7 @@ impl Run<'_> {
 
     /// Returns whether `surgeReplicas` allows another replacement for the pod's workload.
     fn has_surge_slot(&self, pod: PodIndex) -> bool {
-        let Some(handover) = self.handover_of(pod) else {
+        let Some(handover) = self.cluster.handover_of(pod) else {
             return true;
         };
         if handover.mode == Mode::Restart {
@@ -296,10 +309,51 @@ impl Run<'_> {
         for (pod, denial) in self.denials_of(facts.workload) {
             if denial.awaits_surge_pod() {
                 let deadline = self.hold_deadline(pod, limit);
-                self.denied.set(pod, Denial::handover_until(deadline));
-                self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
-                self.check_hold_limit(pod, None, limit);
+                self.cluster.denied.hold_until(pod, deadline);
+                self.schedule_in(REJECTED_SECONDS, pod, EventKind::RejectionLasts);
+                holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
             }
+        }
+    }
+
+    /// Schedules the handover of a protected pod, so that it has its whole timeout before the node's deadline.
+    ///
+    /// Karpenter requests no eviction for a pod with `do-not-disrupt`, so Belay starts the handover early. The old pod
+    /// remains until Karpenter removes it.
+    pub(super) fn schedule_early_handover(&mut self, pod: PodIndex) {
+        let facts = self.inventory.pod(pod);
+        let (Some(handover), Some(limit), Some(drain)) = (
+            facts.handover,
+            self.cluster.termination_limit(pod),
+            self.cluster.drain_of(pod),
+        ) else {
+            return;
+        };
+        if handover.mode != Mode::Detach || facts.busy.is_some() {
+            return;
+        }
+
+        let second = drain.start + limit.saturating_sub(handover.limit_seconds.into());
+        self.schedule(second.max(self.cluster.now), pod, EventKind::EarlyHandover);
+    }
+
+    pub(super) fn start_early_handover(&mut self, pod: PodIndex) {
+        if let Some(handover) = self.inventory.pod(pod).handover
+            && matches!(self.cluster.denied.get(pod), Some(Denial::Protected(_)))
+            && !default_policy::is_exempt_by_default(&self.cluster, pod)
+        {
+            self.start_handover(pod, handover.limit_seconds.into());
+        }
+    }
+
+    /// Handles the first eviction request for a pod whose `do-not-disrupt` has expired.
+    pub(super) fn end_protection(&mut self, pod: PodIndex) {
+        match self.cluster.denied.get(pod) {
+            Some(Denial::Handover { .. }) if self.cluster.pods[pod].is_replaced => {
+                self.complete_handover(pod);
+            }
+            Some(Denial::Handover { .. }) => self.expire_handover(pod),
+            _ => self.request_eviction(pod),
         }
     }
 }

@@ -1,177 +1,139 @@
-//! Decides when a hold ends before its deadline. The rules are those of the controller and the webhook, and this module
-//! only collects their input.
+//! Decides when a hold ends before its deadline, and reports the holds that can outlast the client's timeout.
+//!
+//! The rules that end a hold are those of the controller and the webhook. This module only collects their input.
 
 use belay_holds::handover::wait::{self, Evidence, REJECTED_WAIT, STALL_WAIT, WaitReason};
 use belay_holds::order::{Activity, Cause, Group, Neighbor};
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
-use super::Run;
-use super::eviction::Denial;
-use super::health::{Removal, Stage};
-use super::queue::EventKind;
+use super::cluster::Cluster;
+use super::denials::Denial;
+use super::pods::{Removal, Stage};
+use super::queue::{EventKind, Queue};
+use super::recorder::Recorder;
+use super::{default_policy, members};
+use crate::advice::LongHold;
+use crate::findings::Description;
+use crate::report::FindingReason;
+use crate::{advice, messages};
 
 pub(super) const REJECTED_SECONDS: u64 = REJECTED_WAIT.as_secs().unsigned_abs();
 pub(super) const STALL_SECONDS: u64 = STALL_WAIT.as_secs().unsigned_abs();
 
-impl Run<'_> {
-    /// Records that the handovers of the pod's workload make progress for this long.
-    pub(super) fn note_progress(&mut self, pod: PodIndex, seconds: u64) {
-        let until = &mut self.handover_progress[self.inventory.pod(pod).workload];
-        *until = (*until).max(self.now + seconds);
-    }
+/// The progress of the handovers, which decides how long their holds continue.
+pub(super) struct Holds {
+    /// For each workload, the second until which its handovers make progress.
+    progress: Vec<u64>,
+}
 
-    /// Records that the webhook holds a pod on its node.
-    pub(super) fn note_hold(&mut self, pod: PodIndex) {
-        if let Stage::Bound(node) = self.replica(pod).stage {
-            self.drains
-                .active
-                .entry(node)
-                .and_modify(|drain| drain.has_held = true);
+impl Holds {
+    pub(super) fn new(workloads: usize) -> Self {
+        Self {
+            progress: vec![0; workloads],
         }
     }
 
+    /// Records that the handovers of the pod's workload make progress for this long.
+    pub(super) fn note_progress(&mut self, cluster: &Cluster<'_>, pod: PodIndex, seconds: u64) {
+        let until = &mut self.progress[cluster.inventory.pod(pod).workload];
+        *until = (*until).max(cluster.now + seconds);
+    }
+
     /// Records a new pod's `startup` as progress. If the pod becomes ready, the next handover also gets time to start.
-    pub(super) fn note_startup(&mut self, pod: PodIndex, startup: u64) {
-        let seconds = if self.inventory.becomes_ready(pod) {
+    pub(super) fn note_startup(&mut self, cluster: &Cluster<'_>, pod: PodIndex, startup: u64) {
+        let seconds = if cluster.inventory.becomes_ready(pod) {
             startup + STALL_SECONDS
         } else {
             2 * startup
         };
-        self.note_progress(pod, seconds.max(STALL_SECONDS));
+        self.note_progress(cluster, pod, seconds.max(STALL_SECONDS));
     }
 
     /// Schedules a check of each hold for the first second in which it can lose its reason.
-    pub(super) fn schedule_hold_checks(&mut self) {
-        let checks: Vec<(PodIndex, u64)> = self
+    pub(super) fn schedule_checks(&self, cluster: &mut Cluster<'_>, queue: &mut Queue) {
+        let checks: Vec<(PodIndex, u64)> = cluster
             .denied
             .iter()
-            .filter_map(|(pod, denial)| self.next_check(pod, denial).map(|second| (pod, second)))
+            .filter_map(|(pod, denial)| {
+                self.next_check(cluster, pod, denial)
+                    .map(|second| (pod, second))
+            })
             .collect();
 
         for (pod, second) in checks {
-            let scheduled = self.replica_mut(pod).hold_check.replace(second);
+            let scheduled = cluster.pods[pod].hold_check.replace(second);
             if scheduled != Some(second) {
-                self.schedule(second, pod, EventKind::HoldCheck);
+                queue.schedule(&cluster.pods, second, pod, EventKind::HoldCheck);
             }
-        }
-    }
-
-    /// Ends the pod's hold if it has no reason.
-    pub(super) fn check_hold(&mut self, pod: PodIndex) {
-        let now = self.now;
-        self.replica_mut(pod)
-            .hold_check
-            .take_if(|second| *second <= now);
-
-        match self.denied.get(pod) {
-            Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => {
-                self.release_handover(pod);
-            }
-            Some(Denial::Members) => self.check_budgets(pod),
-            Some(Denial::Pinned) if !self.is_evicted_later(pod) => self.check_policy(pod),
-            _ => {}
         }
     }
 
     /// Returns the first second in which a hold can lose its reason, or `None` if only another event can end it.
-    fn next_check(&self, pod: PodIndex, denial: Denial) -> Option<u64> {
+    fn next_check(&self, cluster: &Cluster<'_>, pod: PodIndex, denial: Denial) -> Option<u64> {
         match denial {
             Denial::Handover { deadline, .. } => {
-                let second = match wait::reason(&self.evidence(pod)) {
-                    None => self.now,
-                    Some(WaitReason::Progress) => self.progresses_until(pod),
+                let second = match wait::reason(&self.evidence(cluster, pod)) {
+                    None => cluster.now,
+                    Some(WaitReason::Progress) => self.progresses_until(cluster, pod),
                     Some(WaitReason::LastPod) => {
-                        self.neighbor_stranded_at(pod).filter(|at| *at > self.now)?
+                        neighbor_stranded_at(cluster, pod).filter(|at| *at > cluster.now)?
                     }
                     Some(WaitReason::Budget | WaitReason::Policy) => return None,
                 };
                 (second < deadline).then_some(second)
             }
-            Denial::Members => Some(self.member_hold_ends(pod).unwrap_or(self.now)),
-            Denial::Pinned => (!self.is_evicted_later(pod)).then_some(self.now),
+            Denial::Members => Some(members::member_hold_ends(cluster, pod).unwrap_or(cluster.now)),
+            Denial::Pinned => (!is_evicted_later(cluster, pod)).then_some(cluster.now),
             _ => None,
         }
     }
 
     /// Returns what the controller would know about a pod that is held for a handover.
-    pub(super) fn evidence(&self, pod: PodIndex) -> Evidence {
-        let facts = self.inventory.pod(pod);
-        let makes_progress = self.now < self.progresses_until(pod);
+    pub(super) fn evidence(&self, cluster: &Cluster<'_>, pod: PodIndex) -> Evidence {
+        let facts = cluster.inventory.pod(pod);
+        let makes_progress = cluster.now < self.progresses_until(cluster, pod);
 
         Evidence {
             // A hold without an eviction request delays no drain, so no stall ends it.
-            policy_waits: self.protection(pod).is_some()
-                || self
+            policy_waits: cluster.protection(pod).is_some()
+                || cluster
                     .handover_of(pod)
                     .is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
-            must_progress: self.must_progress(pod),
-            budget_denies: self.is_denied_by_budgets(pod),
-            is_last_pod: self.is_last_pod(pod),
-            is_unschedulable: self.replica(pod).is_surge_unschedulable,
-            expects_capacity: !makes_progress && self.matches_cordoned_node(pod),
+            must_progress: default_policy::must_progress(cluster, pod),
+            budget_denies: cluster.is_denied_by_budgets(pod),
+            is_last_pod: is_last_pod(cluster, pod),
+            is_unschedulable: cluster.pods[pod].is_surge_unschedulable,
+            expects_capacity: !makes_progress && matches_cordoned_node(cluster, pod),
             is_excluded_by_own_pods: !makes_progress
-                && self.state.has_self_anti_affinity(pod)
-                && self.usable_nodes(pod).is_empty(),
+                && cluster.state.has_self_anti_affinity(pod)
+                && usable_nodes(cluster, pod).is_empty(),
             deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
-            has_autoscaler: self
+            has_autoscaler: cluster
                 .drain_of(pod)
                 .is_some_and(|drain| drain.strategy.uses_node_pools || drain.strategy.scales_down),
             is_neighbor_stranded: !makes_progress
-                && self
-                    .neighbor_stranded_at(pod)
-                    .is_some_and(|at| at <= self.now),
+                && neighbor_stranded_at(cluster, pod).is_some_and(|at| at <= cluster.now),
             ..Evidence::default()
         }
     }
 
-    fn is_last_pod(&self, pod: PodIndex) -> bool {
-        // A replacement on the drained node does not complete every handover, but it serves.
-        let has_serving_replacement = self.inventory.becomes_ready(pod)
-            && self.denied.get(pod).is_some_and(Denial::has_surge_pod);
-        self.health.ready_pods(self.inventory.pod(pod).workload) <= 1 && !has_serving_replacement
-    }
-
-    /// Returns whether the pod's replacement could use a cordoned node other than the pod's own.
-    fn matches_cordoned_node(&self, pod: PodIndex) -> bool {
-        self.usable_nodes(pod).into_iter().any(|node| {
-            self.state.is_cordoned(node) && self.replica(pod).stage != Stage::Bound(node)
-        })
-    }
-
-    /// Returns the nodes that the pod's replacement could use if they were uncordoned and had capacity.
-    fn usable_nodes(&self, pod: PodIndex) -> Vec<NodeIndex> {
-        if !self.state.has_self_anti_affinity(pod) {
-            return self.state.matching_nodes(pod, &[]);
-        }
-
-        let mut own_nodes = Vec::new();
-        for &member in self.siblings(pod) {
-            if let Stage::Bound(node) = self.replica(member).stage
-                && !self.terminations.contains(member, node)
-            {
-                own_nodes.push(node);
-            }
-            if let Some(Denial::Handover { surge, .. }) = self.denied.get(member) {
-                own_nodes.extend(surge);
-            }
-        }
-        self.state.matching_nodes(pod, &own_nodes)
-    }
-
     /// Returns the second in which the pod's handover is treated as stalled, unless it makes further progress.
-    fn progresses_until(&self, pod: PodIndex) -> u64 {
-        let replica = self.replica(pod);
+    fn progresses_until(&self, cluster: &Cluster<'_>, pod: PodIndex) -> u64 {
+        let replica = cluster.pods[pod];
         let after_request = replica.held_since.map_or(0, |since| since + STALL_SECONDS);
-        let after_progress = self.handover_progress[self.inventory.pod(pod).workload];
+        let after_progress = self.progress[cluster.inventory.pod(pod).workload];
 
         // Both times include `STALL_SECONDS`, but this pod's wait can be shorter.
-        let can_return = self.drain_of(pod).is_some_and(|drain| !drain.erases_node);
-        let yields =
-            self.must_progress(pod) && can_return && self.neighbor_stranded_at(pod).is_some();
+        let can_return = cluster
+            .drain_of(pod)
+            .is_some_and(|drain| !drain.erases_node);
+        let yields = default_policy::must_progress(cluster, pod)
+            && can_return
+            && neighbor_stranded_at(cluster, pod).is_some();
         let stall = wait::stall_wait(
             replica.is_surge_unschedulable,
-            self.is_last_pod(pod),
+            is_last_pod(cluster, pod),
             yields,
         )
         .as_secs()
@@ -180,72 +142,163 @@ impl Run<'_> {
             .max(after_progress)
             .saturating_sub(STALL_SECONDS - stall)
     }
+}
 
-    /// Returns when a pod of another workload from the same node, or from a node that can return, has been
-    /// unschedulable for too long.
-    fn neighbor_stranded_at(&self, pod: PodIndex) -> Option<u64> {
-        let Stage::Bound(node) = self.replica(pod).stage else {
-            return None;
-        };
-        let workload = self.inventory.pod(pod).workload;
-        let uncordons = self.drain_of(pod).is_some_and(|drain| !drain.erases_node);
-        let is_in_drain = |removal: Removal| {
-            removal.node == node || (uncordons && self.state.is_cordoned(removal.node))
-        };
+fn is_last_pod(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    // A replacement on the drained node does not complete every handover, but it serves.
+    let has_serving_replacement =
+        cluster.inventory.becomes_ready(pod) && cluster.denied.has_surge_pod(pod);
+    cluster.pods.ready_pods(cluster.inventory.pod(pod).workload) <= 1 && !has_serving_replacement
+}
 
-        self.replacements
-            .unplaced
-            .iter()
-            .filter(|other| self.inventory.pod(**other).workload != workload)
-            .map(|other| self.replica(*other))
-            .filter(|neighbor| neighbor.removal.is_some_and(is_in_drain))
-            .map(|neighbor| neighbor.created + STALL_SECONDS)
-            .min()
+/// Returns whether the pod's replacement could use a cordoned node other than the pod's own.
+fn matches_cordoned_node(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    usable_nodes(cluster, pod).into_iter().any(|node| {
+        cluster.state.is_cordoned(node) && cluster.pods[pod].stage != Stage::Bound(node)
+    })
+}
+
+/// Returns the nodes that the pod's replacement could use if they were uncordoned and had capacity.
+fn usable_nodes(cluster: &Cluster<'_>, pod: PodIndex) -> Vec<NodeIndex> {
+    if !cluster.state.has_self_anti_affinity(pod) {
+        return cluster.state.matching_nodes(pod, &[]);
     }
 
-    /// Returns whether the pod is pinned to its node, and the webhook holds it for another pod on that node.
-    pub(super) fn is_evicted_later(&self, pod: PodIndex) -> bool {
-        let replica = self.replica(pod);
-        let Some(last_pod) = self.inventory.pod(pod).pinned else {
-            return false;
-        };
-        if !replica.is_ready {
-            return false;
+    let mut own_nodes = Vec::new();
+    for &member in cluster.pods.siblings(pod) {
+        if let Stage::Bound(node) = cluster.pods[member].stage
+            && !cluster.is_terminating(member, node)
+        {
+            own_nodes.push(node);
         }
-        let Stage::Bound(node) = replica.stage else {
-            return false;
-        };
-        let Some(drain) = self.drains.active.get(&node) else {
-            return false;
-        };
+        if let Some(Denial::Handover { surge, .. }) = cluster.denied.get(member) {
+            own_nodes.extend(surge);
+        }
+    }
+    cluster.state.matching_nodes(pod, &own_nodes)
+}
 
-        drain
-            .remaining
-            .iter()
-            .filter(|other| **other != pod)
-            .filter_map(|other| self.active_neighbor(*other, node, drain.has_held))
-            .any(|neighbor| last_pod.waits_for(neighbor, drain.order))
+/// Returns when a pod of another workload from the same node, or from a node that can return, has been
+/// unschedulable for too long.
+fn neighbor_stranded_at(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
+    let Stage::Bound(node) = cluster.pods[pod].stage else {
+        return None;
+    };
+    let workload = cluster.inventory.pod(pod).workload;
+    let uncordons = cluster
+        .drain_of(pod)
+        .is_some_and(|drain| !drain.erases_node);
+    let is_in_drain = |removal: Removal| {
+        removal.node == node || (uncordons && cluster.state.is_cordoned(removal.node))
+    };
+
+    cluster
+        .pending
+        .unplaced
+        .iter()
+        .filter(|other| cluster.inventory.pod(**other).workload != workload)
+        .map(|other| cluster.pods[*other])
+        .filter(|neighbor| neighbor.removal.is_some_and(is_in_drain))
+        .map(|neighbor| neighbor.created + STALL_SECONDS)
+        .min()
+}
+
+/// Returns whether the pod is pinned to its node, and the webhook holds it for another pod on that node.
+pub(super) fn is_evicted_later(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
+    let replica = cluster.pods[pod];
+    let Some(last_pod) = cluster.inventory.pod(pod).pinned else {
+        return false;
+    };
+    if !replica.is_ready {
+        return false;
+    }
+    let Stage::Bound(node) = replica.stage else {
+        return false;
+    };
+    let Some(drain) = cluster.drains.get(node) else {
+        return false;
+    };
+
+    drain
+        .remaining
+        .iter()
+        .filter(|other| **other != pod)
+        .filter_map(|other| active_neighbor(cluster, *other, node, drain.has_held))
+        .any(|neighbor| last_pod.waits_for(neighbor, drain.order))
+}
+
+/// Describes a pod that is held. If the webhook `has_held` a pod of the node, a terminating pod counts too.
+fn active_neighbor(
+    cluster: &Cluster<'_>,
+    pod: PodIndex,
+    node: NodeIndex,
+    has_held: bool,
+) -> Option<Neighbor> {
+    let activity = if cluster.is_terminating(pod, node) {
+        if !has_held {
+            return None;
+        }
+        Activity::Terminating
+    } else {
+        match cluster.denied.get(pod)? {
+            Denial::Handover { .. } | Denial::Detached => Activity::Held(Cause::Handover),
+            Denial::Busy | Denial::Members => Activity::Held(Cause::Busy),
+            _ => return None,
+        }
+    };
+
+    Some(Neighbor {
+        activity,
+        group: Group::Regular,
+        is_pinned: cluster.inventory.pod(pod).needs_own_node,
+    })
+}
+
+/// Reports a hold that can outlast the client's timeout. `limit` is the longest that the hold can last from now.
+/// `busy_rule` is `None` for a handover.
+pub(super) fn check_hold_limit(
+    cluster: &Cluster<'_>,
+    recorder: &mut Recorder<'_>,
+    pod: PodIndex,
+    busy_rule: Option<&str>,
+    limit: u64,
+) {
+    let inventory = cluster.inventory;
+    let Stage::Bound(node) = cluster.pods[pod].stage else {
+        return;
+    };
+    let Some(drain) = cluster.drains.get(node) else {
+        return;
+    };
+    let Some(timeout) = cluster.termination_limit(pod).or(drain.timeout) else {
+        return;
+    };
+
+    // Cluster Autoscaler's timeout is below the default deadline, so the limit would report every handover.
+    let is_cluster_autoscaler = drain.strategy.scales_down;
+    let limit = if is_cluster_autoscaler && busy_rule.is_none() {
+        let expected = inventory.startup_seconds(pod) + inventory.availability_delay(pod);
+        limit.min(expected)
+    } else {
+        limit
+    };
+    let total = cluster.now - drain.start + limit;
+    if total <= timeout {
+        return;
     }
 
-    /// Describes a pod that is held. If the webhook `has_held` a pod of the node, a terminating pod counts too.
-    fn active_neighbor(&self, pod: PodIndex, node: NodeIndex, has_held: bool) -> Option<Neighbor> {
-        let activity = if self.terminations.contains(pod, node) {
-            if !has_held {
-                return None;
-            }
-            Activity::Terminating
-        } else {
-            match self.denied.get(pod)? {
-                Denial::Handover { .. } | Denial::Detached => Activity::Held(Cause::Handover),
-                Denial::Busy | Denial::Members => Activity::Held(Cause::Busy),
-                _ => return None,
-            }
+    let reason = FindingReason::HoldOutlastsEvictor;
+    recorder.describe(pod, reason, || {
+        let hold = match busy_rule {
+            Some(_) => LongHold::Busy,
+            None => LongHold::Handover {
+                startup_seconds: inventory.slowest_handover_seconds(pod),
+            },
         };
-
-        Some(Neighbor {
-            activity,
-            group: Group::Regular,
-            is_pinned: self.inventory.pod(pod).needs_own_node,
-        })
-    }
+        Description {
+            message: messages::hold_outlasts(busy_rule, total, timeout),
+            fix: advice::hold_outlasts(hold, timeout, is_cluster_autoscaler),
+        }
+    });
+    recorder.report(pod, reason, node, false);
 }

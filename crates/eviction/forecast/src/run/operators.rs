@@ -6,18 +6,19 @@
 use std::collections::BTreeSet;
 
 use belay_kube_rules::operators::{Operator, Requirement};
+use belay_objects::VmEviction;
 use belay_scheduler::drain::{BudgetIndex, NodeIndex, PodIndex};
 
-use super::Run;
-use super::eviction::{Denial, Gate};
-use super::health::Stage;
+use super::denials::{Denial, Gate};
+use super::pods::{Cause, Stage};
 use super::queue::EventKind;
+use super::{Run, roles, virtual_machines};
 use crate::findings::Description;
-use crate::report::FindingReason;
+use crate::report::{FindingReason, PodOutcome};
 use crate::{advice, messages};
 
 /// The assumed time until an operator lets the drain continue.
-pub(super) const OPERATOR_SECONDS: u64 = 30;
+const OPERATOR_SECONDS: u64 = 30;
 
 /// How long the forecast waits for the replica that an operator adds.
 const EXTRA_REPLICA_SECONDS: u64 = 3600;
@@ -26,7 +27,7 @@ const EXTRA_REPLICA_SECONDS: u64 = 3600;
 #[derive(Default)]
 pub(super) struct Operators {
     /// The pods whose operator could not open the budget, move the role, or migrate the virtual machine.
-    pub(super) stalled: Vec<PodIndex>,
+    stalled: Vec<PodIndex>,
     /// The pods, with their generation, for which an operator has added a replica.
     surged: BTreeSet<(PodIndex, u32)>,
 }
@@ -34,10 +35,10 @@ pub(super) struct Operators {
 impl Run<'_> {
     /// Decides the eviction of a pod whose budget an operator manages. Returns false for any other pod.
     pub(super) fn check_operator(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
-        let Some(gate) = self.gate(pod) else {
+        let Some(gate) = self.cluster.pods.gate(pod) else {
             return false;
         };
-        if self.is_denied_by_budgets(pod) {
+        if self.cluster.is_denied_by_budgets(pod) {
             self.await_operator(pod, node, gate);
         } else {
             self.evict(pod);
@@ -45,15 +46,7 @@ impl Run<'_> {
         true
     }
 
-    /// Returns the pod's only budget, if an operator can open it.
-    pub(super) fn gate(&self, pod: PodIndex) -> Option<Gate> {
-        Some(Gate {
-            operator: self.inventory.operator_of(self.health.labelled_like(pod))?,
-            budget: *self.budgets_of(pod).first()?,
-        })
-    }
-
-    pub(super) fn report_reaction(
+    fn report_reaction(
         &mut self,
         pod: PodIndex,
         node: NodeIndex,
@@ -63,12 +56,12 @@ impl Run<'_> {
         let inventory = self.inventory;
         let reason = FindingReason::BudgetManagedByOperator;
         let profile = operator.profile();
-        self.describe(pod, reason, || Description {
+        self.recorder.describe(pod, reason, || Description {
             message: messages::managed_by_operator(inventory, budget, profile.reaction),
             fix: advice::comment(&format!("{}.", profile.precondition)),
         });
-        self.report(pod, reason, node, false);
-        self.replica_mut(pod).is_certain = false;
+        self.recorder.report(pod, reason, node, false);
+        self.cluster.pods[pod].is_certain = false;
     }
 
     /// Denies the pod's eviction until its operator has reacted.
@@ -81,15 +74,15 @@ impl Run<'_> {
                 is_stalled: false,
             },
         );
-        self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+        self.schedule_in(OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
     }
 
     /// Evicts the pod if its operator can open the budget now, or migrates its virtual machine.
     pub(super) fn let_operator_react(&mut self, pod: PodIndex) {
-        let Stage::Bound(node) = self.replica(pod).stage else {
+        let Stage::Bound(node) = self.cluster.pods[pod].stage else {
             return;
         };
-        let gate = match self.denied.get(pod) {
+        let gate = match self.cluster.denied.get(pod) {
             Some(Denial::Operator { gate, .. }) => gate,
             Some(Denial::Migration { .. }) => {
                 self.migrate(pod);
@@ -105,26 +98,29 @@ impl Run<'_> {
         let can_open = match requirement {
             Requirement::None => true,
             Requirement::ExtraReplica if self.add_replica(pod, node) => return,
-            Requirement::ExtraReplica => !self.is_denied_by_budgets(pod),
-            Requirement::ReadyStandby => self.promote_standby(pod, requirement),
+            Requirement::ExtraReplica => !self.cluster.is_denied_by_budgets(pod),
+            Requirement::ReadyStandby => {
+                roles::promote_standby(&mut self.cluster, pod, requirement)
+            }
             Requirement::MovableStandby => {
-                self.inventory.is_single_instance(pod) || self.promote_standby(pod, requirement)
+                self.inventory.is_single_instance(pod)
+                    || roles::promote_standby(&mut self.cluster, pod, requirement)
             }
             Requirement::ReadyElsewhere => self.inventory.budget_pods(gate.budget).all(|other| {
-                let replica = self.replica(other);
+                let replica = self.cluster.pods[other];
                 let is_from_node =
                     replica.stage == Stage::Bound(node) || replica.was_removed_by(node);
                 replica.is_ready || is_from_node
             }),
         };
 
-        if can_open && self.gate(pod).is_none() {
+        if can_open && self.cluster.pods.gate(pod).is_none() {
             // The former primary now has the budget of the standbys.
             self.check_budgets(pod);
         } else if can_open {
             self.evict(pod);
         } else {
-            self.denied.set(
+            self.cluster.denied.set(
                 pod,
                 Denial::Operator {
                     gate,
@@ -138,18 +134,18 @@ impl Run<'_> {
     /// Starts another replica, which takes the pod's place as in a handover. Returns false if that would not open the
     /// budget, or if an earlier replica did not.
     fn add_replica(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
-        let attempt = (pod, self.replica(pod).generation);
+        let attempt = (pod, self.cluster.pods[pod].generation);
         if !self.inventory.becomes_ready(pod)
-            || self.is_denied_by_budgets_with(pod, 1)
+            || self.cluster.is_denied_by_budgets_with(pod, 1)
             || self.operators.surged.contains(&attempt)
         {
             return false;
         }
 
-        let deadline = self.now + EXTRA_REPLICA_SECONDS;
-        self.denied.set(pod, Denial::handover_until(deadline));
+        let deadline = self.cluster.now + EXTRA_REPLICA_SECONDS;
+        self.cluster.denied.hold_until(pod, deadline);
         self.place_surge_pod(pod);
-        match self.denied.get(pod) {
+        match self.cluster.denied.get(pod) {
             Some(Denial::Handover {
                 surge: Some(other), ..
             }) if other != node => {
@@ -167,18 +163,71 @@ impl Run<'_> {
     /// Lets the stalled operators try again, because a pod is ready or gone, or the client has finished with a node.
     pub(super) fn retry_operators(&mut self) {
         for pod in std::mem::take(&mut self.operators.stalled) {
-            self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+            self.schedule_in(OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
         }
     }
 
-    pub(super) fn report_stalled_operator(&mut self, pod: PodIndex, node: NodeIndex, gate: Gate) {
-        let inventory = self.inventory;
-        let reason = FindingReason::BudgetHeldByOperator;
-        let precondition = gate.operator.profile().precondition;
-        self.describe(pod, reason, || Description {
-            message: messages::held_by_operator(inventory, gate.budget, gate.operator),
-            fix: advice::comment(&format!("{precondition}, also after the earlier drains.")),
-        });
-        self.report(pod, reason, node, false);
+    /// Lets the operator react to the cordon of a primary's node, without an eviction request.
+    pub(super) fn expect_switchover(&mut self, pod: PodIndex) {
+        if self.cluster.pods.is_primary(pod) {
+            self.schedule_in(OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+        }
+    }
+
+    /// Moves the role of a primary whose eviction is not requested yet, or lets its operator try again later.
+    fn switch_over(&mut self, pod: PodIndex, node: NodeIndex) {
+        let operator = self.inventory.workload_of(pod).instance_operator();
+        let Some(operator) = operator.filter(|_| self.cluster.pods.is_primary(pod)) else {
+            return;
+        };
+
+        let budget = self.cluster.pods.budgets_of(pod).first().copied();
+        if roles::promote_standby(&mut self.cluster, pod, operator.profile().requirement) {
+            self.recorder.set_outcome(pod, PodOutcome::Waits);
+            self.report_reaction(pod, node, operator, budget);
+        } else {
+            self.operators.stalled.push(pod);
+        }
+    }
+
+    /// Denies the eviction of a virtual machine that must migrate. Returns false for any other pod.
+    pub(super) fn start_migration(&mut self, pod: PodIndex) -> bool {
+        match self.inventory.vm_eviction(pod) {
+            None | Some(VmEviction::ShutsDown) => return false,
+            Some(VmEviction::Denied) => self.wait(pod, Denial::Migration { is_stalled: true }),
+            Some(VmEviction::Migrates) => {
+                self.cluster.pods[pod].is_certain = false;
+                self.wait(pod, Denial::Migration { is_stalled: false });
+                self.schedule_in(OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+            }
+        }
+        true
+    }
+
+    /// Moves the machine without an outage, if its second pod can start now.
+    fn migrate(&mut self, pod: PodIndex) {
+        let Stage::Bound(node) = self.cluster.pods[pod].stage else {
+            return;
+        };
+        let Some(target) =
+            virtual_machines::place_migration_target(&mut self.cluster, &mut self.api_server, pod)
+        else {
+            self.cluster
+                .denied
+                .set(pod, Denial::Migration { is_stalled: true });
+            self.operators.stalled.push(pod);
+            return;
+        };
+
+        virtual_machines::report_migration(&self.cluster, &mut self.recorder, pod, node);
+        self.start_termination(pod, Cause::HandedOver);
+        self.cluster.pods[pod].stage = Stage::Bound(target.node);
+        let name = self.cluster.node_name(target.node);
+        let row = self.recorder.row(pod);
+        self.recorder
+            .update_row_at(row, self.cluster.now, |row, seconds| {
+                row.to = Some(name);
+                row.ready_seconds = Some(seconds);
+            });
     }
 }

@@ -2,8 +2,8 @@
 
 use belay_scheduler::drain::{NodeIndex, Placed, PodIndex};
 
-use super::Run;
-use super::health::{Cause, Stage};
+use super::pods::{Cause, Stage};
+use super::{Run, grace};
 use crate::findings::Description;
 use crate::report::FindingReason;
 use crate::{advice, messages};
@@ -16,23 +16,23 @@ impl Run<'_> {
         pod: PodIndex,
         origin: NodeIndex,
     ) -> Option<(Placed, u64)> {
-        let needs_new_node = self.state.needs_new_node(pod);
-        if !needs_new_node && let Some(placed) = self.state.place_alongside(pod) {
+        let needs_new_node = self.cluster.state.needs_new_node(pod);
+        if !needs_new_node && let Some(placed) = self.cluster.state.place_alongside(pod) {
             return Some((placed, 0));
         }
 
-        let Some((node, victims)) = self.state.preempt(pod) else {
-            let placed = self.state.place_alongside(pod)?;
+        let Some((node, victims)) = self.cluster.state.preempt(pod) else {
+            let placed = self.cluster.state.place_alongside(pod)?;
             return Some((placed, 0));
         };
         self.replace_victims(pod, origin, node, &victims);
         let longest_stop = victims
             .iter()
-            .map(|victim| self.victim_stop_seconds(*victim, origin))
+            .map(|victim| grace::victim_stop_seconds(&self.cluster, *victim, origin))
             .max()
             .unwrap_or(0);
 
-        let mut placed = self.state.place_alongside(pod)?;
+        let mut placed = self.cluster.state.place_alongside(pod)?;
         placed.is_only_choice = false;
         Some((placed, longest_stop))
     }
@@ -51,23 +51,23 @@ impl Run<'_> {
             if !inventory.has_facts(victim) {
                 continue;
             }
-            if self.replica(victim).stage != Stage::Bound(node) {
+            if self.cluster.pods[victim].stage != Stage::Bound(node) {
                 // The victim is already terminating, or is the replacement in a handover.
                 self.lose_surge_pod(victim, node);
                 continue;
             }
 
-            if self.denied.get(victim).is_none() {
+            if self.cluster.denied.get(victim).is_none() {
                 // No eviction is pending, so the row belongs to an earlier one and must not show this removal.
-                self.replica_mut(victim).row = None;
+                self.recorder.unlink_row(victim);
             }
             let reason = FindingReason::Preempted;
-            self.describe(victim, reason, || Description {
+            self.recorder.describe(victim, reason, || Description {
                 message: messages::preempted(inventory, preemptor),
                 fix: advice::PREEMPTED.to_owned(),
             });
             // kube-scheduler samples the nodes at random, and the victims depend on its earlier choices.
-            self.report(victim, reason, origin, false);
+            self.recorder.report(victim, reason, origin, false);
 
             if inventory.is_evictable(victim) {
                 self.remove_victim(victim, origin);
@@ -77,17 +77,17 @@ impl Run<'_> {
 
     fn remove_victim(&mut self, victim: PodIndex, origin: NodeIndex) {
         self.cancel_handover(victim);
-        self.replica_mut(victim).is_certain = false;
+        self.cluster.pods[victim].is_certain = false;
 
         // A drain of the victim's node no longer waits for it.
-        if let Stage::Bound(node) = self.replica(victim).stage
-            && !self.terminations.contains(victim, node)
-            && let Some(drain) = self.drains.active.get_mut(&node)
+        if let Stage::Bound(node) = self.cluster.pods[victim].stage
+            && !self.cluster.is_terminating(victim, node)
+            && let Some(drain) = self.cluster.drains.get_mut(node)
         {
             drain.remaining.remove(&victim);
         }
 
-        self.replacements.victims.push(victim);
+        self.cluster.pending.victims.push(victim);
         self.remove(victim, Cause::Preempted { origin });
     }
 }

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
+use super::cluster::Cluster;
+use super::pods::Pods;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Event {
     pub(super) pod: PodIndex,
@@ -54,9 +57,33 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn push(&mut self, second: u64, event: Event) {
+    /// Adds an event for the pod's current generation.
+    pub(super) fn schedule(
+        &mut self,
+        pods: &Pods<'_>,
+        second: u64,
+        pod: PodIndex,
+        kind: EventKind,
+    ) {
+        let event = Event {
+            pod,
+            generation: pods[pod].generation,
+            kind,
+        };
         self.sequence += 1;
         self.events.insert((second, self.sequence), event);
+    }
+
+    /// Lets a pod become ready in `startup` seconds, unless it never does.
+    pub(super) fn schedule_readiness(
+        &mut self,
+        cluster: &Cluster<'_>,
+        pod: PodIndex,
+        startup: u64,
+    ) {
+        if cluster.inventory.becomes_ready(pod) {
+            self.schedule(&cluster.pods, cluster.now + startup, pod, EventKind::Ready);
+        }
     }
 
     /// Removes the first event, unless it happens after `until`.

@@ -2,41 +2,25 @@
 
 use belay_holds::evictors::StuckPods;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
-use foldhash::HashSet;
 
-use super::Run;
-use super::health::Cause;
+use super::cluster::Cluster;
+use super::pods::Cause;
 use super::queue::EventKind;
+use super::recorder::Recorder;
+use super::{Run, grace};
 use crate::facts::Termination;
 use crate::findings::Description;
-use crate::report::{FindingReason, LongestWait, PodOutcome, Severity};
+use crate::report::{FindingReason, PodOutcome, Severity};
 use crate::{advice, messages};
 
 /// How long after its grace period a client that skips stuck pods continues.
 const SKIP_SECONDS: u64 = 60;
 
-/// The pods that are terminating, and how long the drains wait for them.
-#[derive(Default)]
-pub(super) struct Terminations {
-    /// Each pod with its node, because a pod and its replacement can terminate concurrently.
-    pub(super) pods: HashSet<(PodIndex, NodeIndex)>,
-    /// Replaces the client's rule for pods that never finish terminating.
-    pub(super) stuck_pods: Option<StuckPods>,
-    pub(super) longest_wait: Option<LongestWait>,
-}
-
-impl Terminations {
-    /// Returns whether the pod, or one of its replacements, is terminating on this node.
-    pub(super) fn contains(&self, pod: PodIndex, node: NodeIndex) -> bool {
-        self.pods.contains(&(pod, node))
-    }
-}
-
 impl Run<'_> {
     /// Waits for a pod that was terminating before its node's drain.
     pub(super) fn await_terminating(&mut self, pod: PodIndex, node: NodeIndex) {
         self.record_terminating(pod, node, Cause::Evicted);
-        let grace_ends = self.stop_seconds(pod).max(self.now);
+        let grace_ends = grace::stop_seconds(&self.cluster, pod).max(self.cluster.now);
         self.schedule_termination(pod, node, Cause::Evicted, grace_ends);
     }
 
@@ -50,15 +34,17 @@ impl Run<'_> {
         cause: Cause,
         grace_ends: u64,
     ) {
-        self.terminations.pods.insert((pod, node));
+        self.cluster.terminating.insert((pod, node));
 
-        let termination = if self.replica(pod).is_original() {
+        let termination = if self.cluster.pods[pod].is_original() {
             &self.inventory.pod(pod).termination
         } else {
             &Termination::Normal
         };
         if matches!(termination, Termination::Finalizer(_)) {
-            self.report_termination(
+            report_termination(
+                &self.cluster,
+                &mut self.recorder,
                 Severity::Warning,
                 pod,
                 FindingReason::UnknownFinalizer,
@@ -68,114 +54,107 @@ impl Run<'_> {
         }
 
         let gone = if termination.is_stuck() {
-            self.give_up_on(pod, node, grace_ends)
+            give_up_on(&mut self.cluster, &mut self.recorder, pod, node, grace_ends)
         } else {
-            self.assume_exit(pod, node, cause, grace_ends)
+            grace::assume_exit(
+                &mut self.cluster,
+                &mut self.recorder,
+                pod,
+                node,
+                cause,
+                grace_ends,
+            )
         };
-        let gone = gone.max(self.now);
-        self.replica_mut(pod).gone_at = gone;
+        let gone = gone.max(self.cluster.now);
+        self.cluster.pods[pod].gone_at = gone;
         self.schedule(gone, pod, EventKind::Gone(node));
     }
 
     /// Frees the capacity and the quota of a pod that is gone, and creates a replacement that has waited for that.
     pub(super) fn finish_termination(&mut self, pod: PodIndex, node: NodeIndex) {
-        self.terminations.pods.remove(&(pod, node));
-        self.state.remove(pod, node);
-        self.release_quota(pod);
+        self.cluster.terminating.remove(&(pod, node));
+        self.cluster.state.remove(pod, node);
+        self.api_server.release_quota(&self.cluster, pod);
 
-        if let Some(drain) = self.drains.active.get_mut(&node) {
+        if let Some(drain) = self.cluster.drains.get_mut(node) {
             drain.remaining.remove(&pod);
-            let seconds = self.now - drain.start;
-            self.keep_longest_wait(pod, seconds);
+            let seconds = self.cluster.now - drain.start;
+            self.recorder.keep_longest_wait(pod, seconds);
         }
 
         // The replacement can already be terminating on another node.
-        if self.replica(pod).terminating_on == Some(node) {
-            self.replica_mut(pod).terminating_on = None;
+        if self.cluster.pods[pod].terminating_on == Some(node) {
+            self.cluster.pods[pod].terminating_on = None;
             self.create(pod);
         }
-        self.retry_disks();
+        self.disks.retry(&self.cluster, &mut self.queue);
         self.retry_operators();
     }
+}
 
-    /// Records a drain's wait for the pod, if it is the longest so far.
-    fn keep_longest_wait(&mut self, pod: PodIndex, seconds: u64) {
-        let longest = self
-            .terminations
-            .longest_wait
-            .as_ref()
-            .map(|wait| wait.seconds);
-        if seconds <= longest.unwrap_or(0) {
-            return;
-        }
+/// Reports a pod that never terminates, if its node is draining. Returns the second in which the simulated drain
+/// stops waiting for the pod, or `grace_ends` if there is no such limit.
+fn give_up_on(
+    cluster: &mut Cluster<'_>,
+    recorder: &mut Recorder<'_>,
+    pod: PodIndex,
+    node: NodeIndex,
+    grace_ends: u64,
+) -> u64 {
+    let facts = cluster.inventory.pod(pod);
+    let stuck_pods = cluster.drains.stuck_pods;
+    let Some(drain) = cluster.drains.get_mut(node) else {
+        return grace_ends;
+    };
+    let is_unreachable = facts.termination == Termination::Unreachable;
+    let is_skipped = match stuck_pods.unwrap_or(drain.strategy.stuck_pods) {
+        StuckPods::Waits => false,
+        StuckPods::SkipsOnUnreachableNodes => is_unreachable,
+        StuckPods::Skips => true,
+    };
 
-        let inventory = self.inventory;
-        let facts = inventory.pod(pod);
-        self.terminations.longest_wait = Some(LongestWait {
-            pod: inventory.pod_name(pod),
-            seconds,
-            busy_rule: facts.busy.as_ref().map(|busy| busy.rule.clone()),
-        });
-    }
-
-    /// Reports a pod that never terminates, if its node is draining. Returns the second in which the simulated drain
-    /// stops waiting for the pod, or `grace_ends` if there is no such limit.
-    fn give_up_on(&mut self, pod: PodIndex, node: NodeIndex, grace_ends: u64) -> u64 {
-        let facts = self.inventory.pod(pod);
-        let Some(drain) = self.drains.active.get_mut(&node) else {
-            return grace_ends;
+    let (severity, gone) = if is_skipped {
+        (Severity::Warning, grace_ends + SKIP_SECONDS)
+    } else {
+        drain.fail();
+        let gone = match drain.timeout {
+            Some(timeout) => drain.start.saturating_add(timeout),
+            None => grace_ends,
         };
-        let is_unreachable = facts.termination == Termination::Unreachable;
-        let is_skipped = match self
-            .terminations
-            .stuck_pods
-            .unwrap_or(drain.strategy.stuck_pods)
-        {
-            StuckPods::Waits => false,
-            StuckPods::SkipsOnUnreachableNodes => is_unreachable,
-            StuckPods::Skips => true,
-        };
+        (Severity::Blocked, gone)
+    };
 
-        let (severity, gone) = if is_skipped {
-            (Severity::Warning, grace_ends + SKIP_SECONDS)
-        } else {
-            drain.fail();
-            let gone = match drain.timeout {
-                Some(timeout) => drain.start.saturating_add(timeout),
-                None => grace_ends,
-            };
-            (Severity::Blocked, gone)
-        };
-
-        let is_certain = facts.is_terminating || is_unreachable;
-        self.report_termination(
-            severity,
-            pod,
-            FindingReason::PodNeverTerminates,
-            node,
-            is_certain,
-        );
-        self.replica_mut(pod).is_certain = false;
-        if !is_skipped {
-            self.set_outcome(pod, PodOutcome::Blocked);
-        }
-        gone
+    let is_certain = facts.is_terminating || is_unreachable;
+    report_termination(
+        cluster,
+        recorder,
+        severity,
+        pod,
+        FindingReason::PodNeverTerminates,
+        node,
+        is_certain,
+    );
+    cluster.pods[pod].is_certain = false;
+    if !is_skipped {
+        recorder.set_outcome(pod, PodOutcome::Blocked);
     }
+    gone
+}
 
-    fn report_termination(
-        &mut self,
-        severity: Severity,
-        pod: PodIndex,
-        reason: FindingReason,
-        node: NodeIndex,
-        is_certain: bool,
-    ) {
-        let inventory = self.inventory;
-        let termination = &inventory.pod(pod).termination;
-        self.describe(pod, reason, || Description {
-            message: messages::termination(&inventory.pod_name(pod), termination),
-            fix: advice::termination(termination),
-        });
-        self.report_as(severity, pod, reason, node, is_certain);
-    }
+fn report_termination(
+    cluster: &Cluster<'_>,
+    recorder: &mut Recorder<'_>,
+    severity: Severity,
+    pod: PodIndex,
+    reason: FindingReason,
+    node: NodeIndex,
+    is_certain: bool,
+) {
+    let inventory = cluster.inventory;
+    let termination = &inventory.pod(pod).termination;
+    recorder.describe(pod, reason, || Description {
+        message: messages::termination(&inventory.pod_name(pod), termination),
+        fix: advice::termination(termination),
+    });
+    recorder.report_as(severity, pod, reason, node, is_certain);
 }

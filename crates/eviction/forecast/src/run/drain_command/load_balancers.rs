@@ -5,58 +5,56 @@ use std::collections::BTreeSet;
 use belay_holds::order::load_balancers::{Exclusion, LocalEndpoints, Traffic};
 use belay_scheduler::drain::NodeIndex;
 
-use super::Maintenance;
-use crate::run::Run;
-use crate::run::health::Stage;
+use super::maintenance::{Maintenance, Maintenances};
+use crate::run::cluster::Cluster;
+use crate::run::pods::Stage;
 
-impl Run<'_> {
+impl Maintenances {
     /// Returns whether the node's pinned pods and its command must still wait.
-    pub(super) fn awaits_load_balancers(&self, node: NodeIndex) -> bool {
-        match self.drain_command.maintenances.get(&node) {
+    pub(super) fn awaits_load_balancers(&self, cluster: &Cluster<'_>, node: NodeIndex) -> bool {
+        match self.phases.get(&node) {
             Some(Maintenance::Serving) => true,
-            Some(Maintenance::Deregistering { until }) => self.now < *until,
+            Some(Maintenance::Deregistering { until }) => cluster.now < *until,
             Some(Maintenance::Running { .. } | Maintenance::Recovering { .. }) | None => false,
         }
     }
 
     /// Starts the node's wait for its load balancers, if that is due.
-    pub(super) fn decide_exclusion(&mut self, node: NodeIndex) {
-        if self.drain_command.maintenances.get(&node) != Some(&Maintenance::Serving) {
+    pub(super) fn decide_exclusion(&mut self, cluster: &Cluster<'_>, node: NodeIndex) {
+        if self.phases.get(&node) != Some(&Maintenance::Serving) {
             return;
         }
 
-        let excluded = &self.inventory.load_balancers.excluded_nodes;
-        let exclusion = if excluded.contains(&self.node_name(node)) {
+        let excluded = &cluster.inventory.load_balancers.excluded_nodes;
+        let exclusion = if excluded.contains(&cluster.node_name(node)) {
             Exclusion::Skip
         } else {
-            self.traffic(node).exclusion()
+            self.traffic(cluster, node).exclusion()
         };
         let until = match exclusion {
             Exclusion::Postpone => return,
-            Exclusion::Skip => self.now,
-            Exclusion::Label(wait) => self.now + wait.unsigned_abs().as_secs(),
+            Exclusion::Skip => cluster.now,
+            Exclusion::Label(wait) => cluster.now + wait.unsigned_abs().as_secs(),
         };
-        self.drain_command
-            .maintenances
+        self.phases
             .insert(node, Maintenance::Deregistering { until });
     }
 
-    fn traffic(&self, node: NodeIndex) -> Traffic {
-        let facts = &self.inventory.load_balancers;
+    fn traffic(&self, cluster: &Cluster<'_>, node: NodeIndex) -> Traffic {
+        let facts = &cluster.inventory.load_balancers;
         let targets_in_progress = self
-            .drain_command
-            .maintenances
+            .phases
             .keys()
-            .filter(|other| self.is_load_balancer_target(**other))
+            .filter(|other| is_load_balancer_target(cluster, **other))
             .count();
         let local_endpoints = facts
             .local_services
             .values()
-            .map(|workloads| self.local_endpoints(node, workloads))
+            .map(|workloads| self.local_endpoints(cluster, node, workloads))
             .max()
             .unwrap_or_default();
-        let has_movable_pods = self.drains.active.get(&node).is_some_and(|drain| {
-            self.departures(node).any(|(pod, departure)| {
+        let has_movable_pods = cluster.drains.get(node).is_some_and(|drain| {
+            cluster.drains.departures(node).any(|(pod, departure)| {
                 !departure.rules.is_pinned && drain.remaining.contains(&pod)
             })
         });
@@ -70,11 +68,16 @@ impl Run<'_> {
     }
 
     /// Classifies the node's endpoints of the Service that selects these workloads.
-    fn local_endpoints(&self, node: NodeIndex, workloads: &BTreeSet<usize>) -> LocalEndpoints {
+    fn local_endpoints(
+        &self,
+        cluster: &Cluster<'_>,
+        node: NodeIndex,
+        workloads: &BTreeSet<usize>,
+    ) -> LocalEndpoints {
         let mut hosts = Vec::new();
         for workload in workloads {
-            for pod in self.inventory.members(*workload) {
-                let replica = self.replica(*pod);
+            for pod in cluster.inventory.members(*workload) {
+                let replica = cluster.pods[*pod];
                 if replica.is_ready
                     && let Stage::Bound(host) = replica.stage
                 {
@@ -84,8 +87,7 @@ impl Run<'_> {
         }
 
         let takes_traffic = |host: &NodeIndex| {
-            !self.drain_command.maintenances.contains_key(host)
-                && self.is_load_balancer_target(*host)
+            !self.phases.contains_key(host) && is_load_balancer_target(cluster, *host)
         };
         if !hosts.contains(&node) {
             LocalEndpoints::None
@@ -95,9 +97,9 @@ impl Run<'_> {
             LocalEndpoints::Only
         }
     }
+}
 
-    fn is_load_balancer_target(&self, node: NodeIndex) -> bool {
-        let targets = &self.inventory.load_balancers.target_nodes;
-        targets.contains(&self.node_name(node))
-    }
+fn is_load_balancer_target(cluster: &Cluster<'_>, node: NodeIndex) -> bool {
+    let targets = &cluster.inventory.load_balancers.target_nodes;
+    targets.contains(&cluster.node_name(node))
 }

@@ -1,18 +1,21 @@
 //! Simulates the `--exec` of `belay drain`, and the return of the node.
 
+use std::collections::BTreeMap;
+
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
 use crate::report::FindingReason;
-use crate::run::health::{Cause, Removal, Stage};
-use crate::run::queue::EventKind;
-use crate::run::{Afterward, Run};
+use crate::run::cluster::Cluster;
+use crate::run::downtime::Shortages;
+use crate::run::pods::{Cause, Removal};
+use crate::run::recorder::Recorder;
 
 /// The interval in which a kubelet renews its Lease. Without a reboot, `belay drain` waits for a second renewal.
 const LEASE_RENEWAL_SECONDS: u64 = 10;
 
 /// The phase of a node in progress. `until` is a second of the forecast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::run) enum Maintenance {
+pub(super) enum Maintenance {
     /// The node is draining, and its exclusion from load balancers is not decided yet.
     Serving,
     /// The node is draining. Its pinned pods and its command wait for the load balancers.
@@ -35,107 +38,94 @@ impl Maintenance {
     }
 }
 
-impl Run<'_> {
+/// The nodes in progress of `belay drain --exec`.
+#[derive(Default)]
+pub(in crate::run) struct Maintenances {
+    pub(super) phases: BTreeMap<NodeIndex, Maintenance>,
+}
+
+impl Maintenances {
+    /// Returns the nodes in ascending order.
+    pub(in crate::run) fn nodes(&self) -> impl Iterator<Item = NodeIndex> {
+        self.phases.keys().copied()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.phases.is_empty()
+    }
+
+    pub(super) fn start_drain(&mut self, node: NodeIndex) {
+        self.phases.insert(node, Maintenance::Serving);
+    }
+
+    pub(super) fn start_command(&mut self, node: NodeIndex, until: u64) {
+        self.phases.insert(node, Maintenance::Running { until });
+    }
+
     /// Returns the next second in which a node's wait ends.
-    pub(super) fn next_maintenance_change(&self) -> Option<u64> {
-        self.drain_command
-            .maintenances
+    pub(super) fn next_change(&self, cluster: &Cluster<'_>) -> Option<u64> {
+        self.phases
             .values()
             .filter_map(|phase| phase.end())
-            .filter(|end| *end > self.now)
+            .filter(|end| *end > cluster.now)
             .min()
     }
 
-    /// Starts the command, which stops the pods that `--pod-selector` has left on the node.
-    pub(super) fn start_maintenance(&mut self, node: NodeIndex, seconds: u64) {
-        let until = self.now + seconds;
-        self.drain_command
-            .maintenances
-            .insert(node, Maintenance::Running { until });
-        self.check_control_plane(node);
-
-        for pod in self.state.pods_on(node) {
-            let is_left_here = self.inventory.pod(pod).is_unselected
-                && self.replica(pod).stage == Stage::Bound(node);
-            if is_left_here {
-                self.stop_in_place(pod, node);
+    /// Starts the recovery of the nodes whose command has ended, and returns those nodes.
+    pub(super) fn start_recoveries(&mut self, cluster: &Cluster<'_>) -> Vec<NodeIndex> {
+        let mut nodes = Vec::new();
+        for (&node, phase) in &mut self.phases {
+            if matches!(*phase, Maintenance::Running { until } if until <= cluster.now) {
+                let until = cluster.now + recovery_seconds(cluster, node);
+                *phase = Maintenance::Recovering { until };
+                nodes.push(node);
             }
         }
-    }
-
-    /// Stops a pod for the time of its node's maintenance. The pod remains on the node.
-    fn stop_in_place(&mut self, pod: PodIndex, node: NodeIndex) {
-        self.report(pod, FindingReason::PodLeftOnNode, node, true);
-
-        let was_ready = self.replica(pod).is_ready;
-        self.replica_mut(pod).removal = Some(Removal {
-            node,
-            second: self.now,
-            cause: Cause::Forced,
-            is_certain: true,
-            row: None,
-        });
-        self.health.set_ready(self.inventory, pod, false);
-        if was_ready {
-            self.check_downtime(pod);
-        }
-    }
-
-    /// Uncordons the nodes whose command has ended. Returns whether there is one.
-    pub(super) fn return_nodes(&mut self) -> bool {
-        let inventory = self.inventory;
-        let nodes: Vec<NodeIndex> = self
-            .drain_command
-            .maintenances
-            .iter()
-            .filter(
-                |(_, phase)| matches!(phase, Maintenance::Running { until } if *until <= self.now),
-            )
-            .map(|(node, _)| *node)
-            .collect();
-        if nodes.is_empty() {
-            return false;
-        }
-
-        let mut residents = Vec::new();
-        for node in &nodes {
-            let until = self.now + self.recovery_seconds(*node);
-            self.drain_command
-                .maintenances
-                .insert(*node, Maintenance::Recovering { until });
-            residents.extend(self.state.pods_on(*node));
-        }
-
-        residents.retain(|pod| inventory.has_facts(*pod));
-        for &pod in &residents {
-            if inventory.pod(pod).is_unselected && inventory.becomes_ready(pod) {
-                let ready = self.now + inventory.startup_seconds(pod);
-                self.schedule(ready, pod, EventKind::Ready);
-            }
-        }
-
-        self.release_nodes(&nodes, Afterward::Returns);
-        self.mark_awaiting_node(&residents, &nodes.into_iter().collect());
-        true
-    }
-
-    /// Returns how long a node remains in progress after its uncordon.
-    fn recovery_seconds(&self, node: NodeIndex) -> u64 {
-        let inventory = self.inventory;
-        self.state
-            .pods_on(node)
-            .into_iter()
-            .filter(|pod| inventory.is_active_daemon(*pod) && inventory.is_healthy(*pod))
-            .map(|pod| inventory.startup_seconds(pod))
-            .fold(LEASE_RENEWAL_SECONDS, u64::max)
+        nodes
     }
 
     /// Finishes the nodes that have recovered. Returns whether there is one.
-    pub(super) fn finish_nodes(&mut self) -> bool {
-        let before = self.drain_command.maintenances.len();
-        self.drain_command.maintenances.retain(
-            |_, phase| !matches!(phase, Maintenance::Recovering { until } if *until <= self.now),
+    pub(super) fn finish_nodes(&mut self, cluster: &Cluster<'_>) -> bool {
+        let before = self.phases.len();
+        self.phases.retain(
+            |_, phase| !matches!(phase, Maintenance::Recovering { until } if *until <= cluster.now),
         );
-        self.drain_command.maintenances.len() < before
+        self.phases.len() < before
     }
+}
+
+/// Stops a pod for the time of its node's maintenance. The pod remains on the node.
+pub(super) fn stop_in_place(
+    cluster: &mut Cluster<'_>,
+    shortages: &mut Shortages,
+    recorder: &mut Recorder<'_>,
+    pod: PodIndex,
+    node: NodeIndex,
+) {
+    recorder.report(pod, FindingReason::PodLeftOnNode, node, true);
+
+    let was_ready = cluster.pods[pod].is_ready;
+    cluster.pods[pod].removal = Some(Removal {
+        node,
+        second: cluster.now,
+        cause: Cause::Forced,
+        is_certain: true,
+        row: None,
+    });
+    cluster.pods.set_ready(pod, false);
+    if was_ready {
+        shortages.check_downtime(cluster, recorder, pod);
+    }
+}
+
+/// Returns how long a node remains in progress after its uncordon.
+fn recovery_seconds(cluster: &Cluster<'_>, node: NodeIndex) -> u64 {
+    let inventory = cluster.inventory;
+    cluster
+        .state
+        .pods_on(node)
+        .into_iter()
+        .filter(|pod| inventory.is_active_daemon(*pod) && inventory.is_healthy(*pod))
+        .map(|pod| inventory.startup_seconds(pod))
+        .fold(LEASE_RENEWAL_SECONDS, u64::max)
 }

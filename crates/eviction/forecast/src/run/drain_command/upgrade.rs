@@ -8,9 +8,13 @@ use std::collections::BTreeMap;
 use belay_holds::order::nodes::{self, Misplaced, Redundancy, Replicas, Upgrade};
 use belay_scheduler::drain::{BudgetIndex, NodeIndex, PodIndex};
 
+use super::plan::DrainPlan;
+use super::rules;
 use crate::facts::WorkloadKind;
 use crate::run::Run;
-use crate::run::health::Stage;
+use crate::run::api_server::ApiServer;
+use crate::run::cluster::Cluster;
+use crate::run::pods::Stage;
 
 /// Pods of which only some can be unavailable together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +25,9 @@ pub(super) enum Group {
 
 /// The state of an upgrade at one moment.
 pub(super) struct UpgradeView<'r, 'a> {
-    run: &'r mut Run<'a>,
+    cluster: &'r mut Cluster<'a>,
+    api_server: &'r mut ApiServer<'a>,
+    plan: &'r mut DrainPlan,
     queue: &'r [NodeIndex],
     /// In ascending order.
     in_progress: &'r [NodeIndex],
@@ -44,7 +50,9 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
         missing: BTreeMap<usize, u32>,
     ) -> Self {
         Self {
-            run,
+            cluster: &mut run.cluster,
+            api_server: &mut run.api_server,
+            plan: &mut run.plan,
             queue,
             in_progress,
             has_maintenance,
@@ -55,17 +63,15 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
     }
 
     fn stops_with_node(&self, pod: PodIndex) -> bool {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         inventory.is_evictable(pod) || (self.has_maintenance && inventory.has_facts(pod))
     }
 
     /// Returns the pods that stop with a queued node. A handover's replacement is one of them.
     fn pods_on(&self, position: usize) -> Vec<PodIndex> {
         let node = self.queue[position];
-        let mut pods = self.run.state.pods_on(node);
-        pods.retain(|pod| {
-            self.stops_with_node(*pod) && !self.run.terminations.contains(*pod, node)
-        });
+        let mut pods = self.cluster.state.pods_on(node);
+        pods.retain(|pod| self.stops_with_node(*pod) && !self.cluster.is_terminating(*pod, node));
         pods
     }
 
@@ -77,26 +83,25 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
         self.occupants.get_or_init(|| {
             self.in_progress
                 .iter()
-                .flat_map(|node| self.run.state.pods_on(*node))
+                .flat_map(|node| self.cluster.state.pods_on(*node))
                 .collect()
         })
     }
 
     /// Returns whether the pod stops with a node in progress.
     fn is_leaving(&self, pod: PodIndex) -> bool {
-        matches!(self.run.replica(pod).stage, Stage::Bound(node) if self.is_in_progress(node))
+        matches!(self.cluster.pods[pod].stage, Stage::Bound(node) if self.is_in_progress(node))
             && self.stops_with_node(pod)
     }
 
     /// Returns whether the pod is a replacement that is expected to become available.
     fn is_awaited(&self, pod: PodIndex) -> bool {
-        let run = &*self.run;
-        let replica = run.replica(pod);
+        let replica = self.cluster.pods[pod];
         let Some(removal) = replica.removal else {
             return false;
         };
         match replica.stage {
-            Stage::Bound(_) => run.is_starting(pod) || run.is_warming(pod),
+            Stage::Bound(_) => self.cluster.pods.is_starting(pod) || self.cluster.is_warming(pod),
             Stage::Uncreated | Stage::Rejected | Stage::Unplaced => {
                 self.is_in_progress(removal.node)
             }
@@ -106,10 +111,9 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
 
     /// Returns how many of the `desired` pods are unavailable or leaving, or 0 if the upgrade affects none of `pods`.
     fn unavailable(&self, pods: &[PodIndex], desired: u32) -> u32 {
-        let run = &*self.run;
         let missing = pods
             .iter()
-            .filter_map(|pod| self.missing.get(&run.inventory.pod(*pod).workload))
+            .filter_map(|pod| self.missing.get(&self.cluster.inventory.pod(*pod).workload))
             .max()
             .copied();
         let is_affected = missing.is_some()
@@ -121,7 +125,9 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
         }
 
         let remains = |pod: &&PodIndex| {
-            run.replica(**pod).is_ready && !run.is_warming(**pod) && !self.is_leaving(**pod)
+            self.cluster.pods[**pod].is_ready
+                && !self.cluster.is_warming(**pod)
+                && !self.is_leaving(**pod)
         };
         let remaining = pods.iter().filter(remains).count() as u32;
         desired.saturating_sub(remaining).max(missing.unwrap_or(0))
@@ -129,7 +135,7 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
 
     /// A DaemonSet can have a pod on every node, so this reads only the nodes in progress.
     fn count_daemons(&self, workload: usize) -> Replicas {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let stopped: Vec<PodIndex> = self
             .occupants()
             .iter()
@@ -141,9 +147,9 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
         let desired = inventory.desired_pods(workload);
         let ready_here = stopped
             .iter()
-            .filter(|pod| self.run.replica(**pod).is_ready)
+            .filter(|pod| self.cluster.pods[**pod].is_ready)
             .count() as u32;
-        let remaining = self.run.health.ready_pods(workload) - ready_here;
+        let remaining = self.cluster.pods.ready_pods(workload) - ready_here;
         let is_affected = missing > 0 || !stopped.is_empty();
         let unavailable = if is_affected {
             desired.saturating_sub(remaining).max(missing)
@@ -161,7 +167,7 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
 
     /// The pods of a workload usually have the same budgets. Each budget is also a group, so no other one is exceeded.
     fn allowed_by_budget(&self, workload: usize) -> Option<u32> {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let first = inventory.members(workload).first()?;
         inventory
             .budgets
@@ -172,7 +178,7 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
     }
 
     fn count(&self, group: Group) -> Replicas {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         match group {
             Group::Workload(index)
                 if inventory.workloads[index].kind == WorkloadKind::DaemonSet =>
@@ -194,7 +200,7 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
                 }
             }
             Group::Budget(budget) => {
-                let pods: Vec<PodIndex> = self.run.budget_pods(budget).collect();
+                let pods: Vec<PodIndex> = self.cluster.pods.budget_pods(budget).collect();
                 let desired = inventory.budget_size(budget);
                 Replicas {
                     redundancy: Redundancy::Replicas,
@@ -208,9 +214,11 @@ impl<'r, 'a> UpgradeView<'r, 'a> {
 
     /// Returns whether a workload keeps a ready pod while the nodes in progress drain, and the pods in `next` leave too.
     fn keeps_ready_pod(&mut self, workload: usize, next: &[PodIndex]) -> bool {
-        self.run.inventory.members(workload).iter().any(|&pod| {
+        self.cluster.inventory.members(workload).iter().any(|&pod| {
             let leaves = self.is_leaving(pod) || next.contains(&pod);
-            self.run.replica(pod).is_ready && (!leaves || self.run.expects_handover(pod))
+            self.cluster.pods[pod].is_ready
+                && (!leaves
+                    || rules::expects_handover(self.cluster, self.api_server, self.plan, pod))
         })
     }
 }
@@ -220,24 +228,26 @@ impl Upgrade for UpgradeView<'_, '_> {
 
     fn stage(&self, node: usize) -> nodes::Stage {
         let node = self.queue[node];
-        let pods = self.run.state.pods_on(node).into_iter();
-        let originals: Vec<PodIndex> = pods.map(|pod| self.run.health.labelled_like(pod)).collect();
-        self.run
+        let pods = self.cluster.state.pods_on(node).into_iter();
+        let originals: Vec<PodIndex> = pods
+            .map(|pod| self.cluster.pods.labelled_like(pod))
+            .collect();
+        self.cluster
             .inventory
-            .stage(&self.run.node_name(node), &originals)
+            .stage(&self.cluster.node_name(node), &originals)
     }
 
     fn is_control_plane_in_progress(&self) -> bool {
-        let control_plane = &self.run.inventory.control_plane.nodes;
+        let control_plane = &self.cluster.inventory.control_plane.nodes;
         !control_plane.is_empty()
             && self
                 .in_progress
                 .iter()
-                .any(|node| control_plane.contains(&self.run.node_name(*node)))
+                .any(|node| control_plane.contains(&self.cluster.node_name(*node)))
     }
 
     fn missing_dependency(&mut self) -> Option<Group> {
-        for &workload in &self.run.inventory.dependencies {
+        for &workload in &self.cluster.inventory.dependencies {
             let group = Group::Workload(workload);
             if !self.keeps_ready_pod(workload, &[]) && self.replicas(group).unavailable > 0 {
                 return Some(group);
@@ -247,7 +257,7 @@ impl Upgrade for UpgradeView<'_, '_> {
     }
 
     fn shared_dependency(&mut self, node: usize) -> Option<Group> {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let pods = self.pods_on(node);
         for &pod in &pods {
             let workload = inventory.pod(pod).workload;
@@ -263,13 +273,20 @@ impl Upgrade for UpgradeView<'_, '_> {
     }
 
     fn groups(&self, node: usize) -> Vec<(Group, u32)> {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let mut groups = Vec::new();
         for pod in self.pods_on(node) {
             if !inventory.runs_to_completion(pod) {
                 groups.push(Group::Workload(inventory.pod(pod).workload));
             }
-            groups.extend(self.run.budgets_of(pod).iter().copied().map(Group::Budget));
+            groups.extend(
+                self.cluster
+                    .pods
+                    .budgets_of(pod)
+                    .iter()
+                    .copied()
+                    .map(Group::Budget),
+            );
         }
 
         groups.sort_unstable();
@@ -289,7 +306,7 @@ impl Upgrade for UpgradeView<'_, '_> {
     }
 
     fn peers(&self, group: Group) -> Vec<Group> {
-        let applications = &self.run.inventory.applications;
+        let applications = &self.cluster.inventory.applications;
         match group {
             Group::Workload(index) => applications.peers(index).map(Group::Workload).collect(),
             Group::Budget(_) => Vec::new(),

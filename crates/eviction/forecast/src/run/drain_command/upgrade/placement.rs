@@ -4,8 +4,8 @@ use belay_holds::order::nodes::Misplaced;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
 use super::{Group, UpgradeView};
-use crate::run::eviction::Denial;
-use crate::run::health::Stage;
+use crate::run::denials::Denial;
+use crate::run::pods::Stage;
 
 /// Where the replacements would start if a node started now.
 pub(super) struct PlacementTrial {
@@ -31,15 +31,15 @@ impl UpgradeView<'_, '_> {
         mut earlier: Vec<PodIndex>,
     ) -> PlacementTrial {
         let mut own = self.pods_on(position);
-        own.retain(|pod| self.run.inventory.moves(*pod) && !earlier.contains(pod));
+        own.retain(|pod| self.cluster.inventory.moves(*pod) && !earlier.contains(pod));
         let mut pods = [earlier.as_slice(), &own].concat();
 
         // A pod whose eviction causes an outage can leave after the others, so it is placed last.
-        earlier.sort_by_key(|pod| self.run.inventory.is_fragile(*pod));
-        pods.sort_by_key(|pod| self.run.inventory.is_fragile(*pod));
+        earlier.sort_by_key(|pod| self.cluster.inventory.is_fragile(*pod));
+        pods.sort_by_key(|pod| self.cluster.inventory.is_fragile(*pod));
 
         let node = self.queue[position];
-        let state = &mut self.run.state;
+        let state = &mut self.cluster.state;
         let was_cordoned = state.is_cordoned(node);
         state.cordon(node);
         let targets = state.try_together(&pods);
@@ -61,7 +61,7 @@ impl UpgradeView<'_, '_> {
         position: usize,
         unplaced: &[PodIndex],
     ) -> Result<(), Misplaced<Group>> {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let settled = inventory.model.node_count() - self.queue.len() - self.in_progress.len();
         let is_contended =
             self.has_maintenance && self.queue.len() != 1 && self.in_progress.len() > settled;
@@ -92,7 +92,7 @@ impl UpgradeView<'_, '_> {
 
             // A pod of a node in progress can have the same problem without this node.
             let targets =
-                without_node.get_or_insert_with(|| self.run.state.try_together(&trial.earlier));
+                without_node.get_or_insert_with(|| self.cluster.state.try_together(&trial.earlier));
             if self.harm(pod, targets[position]) != Some(misplaced) {
                 return Err(misplaced);
             }
@@ -102,10 +102,10 @@ impl UpgradeView<'_, '_> {
 
     /// Returns the problem if the pod's replacement starts on `target`, or finds no node.
     fn harm(&self, pod: PodIndex, target: Option<NodeIndex>) -> Option<Misplaced<Group>> {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let workload = Group::Workload(inventory.pod(pod).workload);
         match target {
-            None if !self.run.state.scales_up() => Some(Misplaced::NoNode(workload)),
+            None if !self.cluster.state.scales_up() => Some(Misplaced::NoNode(workload)),
             Some(target) if inventory.is_fragile(pod) && self.queue.contains(&target) => {
                 Some(Misplaced::QueuedNode(workload))
             }
@@ -122,10 +122,10 @@ impl UpgradeView<'_, '_> {
         }
 
         for (pod, target) in trial.placements() {
-            let workload = self.run.inventory.pod(pod).workload;
+            let workload = self.cluster.inventory.pod(pod).workload;
             let is_concentrated =
                 target.is_some_and(|node| self.has_only_node(workload, node, trial));
-            if is_concentrated && !self.run.inventory.runs_to_completion(pod) {
+            if is_concentrated && !self.cluster.inventory.runs_to_completion(pod) {
                 return Err(Misplaced::OneNode(Group::Workload(workload)));
             }
         }
@@ -134,9 +134,9 @@ impl UpgradeView<'_, '_> {
 
     /// Returns whether a workload has several pods, and none runs on another node after the trial.
     fn has_only_node(&self, workload: usize, node: NodeIndex, trial: &PlacementTrial) -> bool {
-        let inventory = self.run.inventory;
+        let inventory = self.cluster.inventory;
         let mut replicas = inventory.members(workload).iter().filter(|pod| {
-            self.run.replica(**pod).stage != Stage::Absent && !inventory.is_detached(**pod)
+            self.cluster.pods[**pod].stage != Stage::Absent && !inventory.is_detached(**pod)
         });
         inventory.desired_pods(workload) > 1
             && replicas.all(|pod| {
@@ -150,7 +150,7 @@ impl UpgradeView<'_, '_> {
         if let Some((_, target)) = trial.placements().find(|(moved, _)| *moved == pod) {
             return target;
         }
-        match (self.run.denied.get(pod), self.run.replica(pod).stage) {
+        match (self.cluster.denied.get(pod), self.cluster.pods[pod].stage) {
             (Some(Denial::Handover { surge, .. }), _) => surge,
             (_, Stage::Bound(node)) => Some(node),
             _ => None,
@@ -159,24 +159,23 @@ impl UpgradeView<'_, '_> {
 
     /// Returns the pods of the nodes in progress whose replacements have no node yet.
     pub(super) fn unplaced(&self) -> Vec<PodIndex> {
-        let run = &*self.run;
         let mut pods = self.occupants().to_vec();
-        pods.retain(|pod| match run.replica(*pod).stage {
-            Stage::Bound(_) => {
-                self.is_leaving(*pod) && !run.denied.get(*pod).is_some_and(Denial::has_surge_pod)
-            }
+        pods.retain(|pod| match self.cluster.pods[*pod].stage {
+            Stage::Bound(_) => self.is_leaving(*pod) && !self.cluster.denied.has_surge_pod(*pod),
             stage => stage == Stage::Uncreated,
         });
 
-        pods.extend(&run.replacements.unplaced);
-        for &pod in &run.replacements.backlog {
-            let is_missing = self.missing.contains_key(&run.inventory.pod(pod).workload);
+        pods.extend(&self.cluster.pending.unplaced);
+        for &pod in &self.cluster.pending.backlog {
+            let is_missing = self
+                .missing
+                .contains_key(&self.cluster.inventory.pod(pod).workload);
             if is_missing || self.is_awaited(pod) {
                 pods.push(pod);
             }
         }
 
-        pods.retain(|pod| run.inventory.moves(*pod));
+        pods.retain(|pod| self.cluster.inventory.moves(*pod));
         pods.sort_unstable();
         pods.dedup();
         pods

@@ -1,20 +1,17 @@
 //! The state of each pod, and the number of ready pods per workload and budget.
 
 use std::collections::BTreeMap;
+use std::ops::{Index, IndexMut};
 
-use belay_holds::order::PodRules;
+use belay_kube_rules::PodPhase;
+use belay_kube_rules::eviction::{PodState, Readiness};
+use belay_kube_rules::operators::Role;
 use belay_scheduler::drain::{BudgetIndex, NodeIndex, PodIndex};
 
+use super::denials::Gate;
+use super::recorder::Row;
+use crate::facts::BusyHold;
 use crate::inventory::Inventory;
-
-/// The position of a pod's row in the result.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Row {
-    /// The position in the forecast's nodes.
-    pub(super) entry: usize,
-    /// The position in that node's pods.
-    pub(super) index: usize,
-}
 
 /// Whether a pod exists, and has a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,26 +59,6 @@ pub(super) struct Removal {
     pub(super) row: Option<Row>,
 }
 
-/// A pod that `belay drain` removes from its node.
-#[derive(Clone, Copy)]
-pub(super) struct Departure {
-    pub(super) rules: PodRules,
-    pub(super) phase: DeparturePhase,
-}
-
-/// What `belay drain` has done with a pod.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DeparturePhase {
-    /// The pod waits for its turn.
-    Queued,
-    /// The command has requested the eviction, or the pod was already terminating.
-    Requested,
-    /// The command hands the pod over.
-    Detached,
-    /// The webhook hands the pod over.
-    Held,
-}
-
 /// A pod of the input, or its latest replacement.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,8 +91,6 @@ pub(super) struct Replica {
     pub(super) hold_check: Option<u64>,
     /// The removal of the previous pod.
     pub(super) removal: Option<Removal>,
-    /// The row in the latest drain or scenario that involves the pod.
-    pub(super) row: Option<Row>,
 }
 
 impl Replica {
@@ -148,9 +123,10 @@ impl Replica {
 }
 
 /// The state of all pods, with counts that follow their readiness.
-pub(super) struct Health {
+pub(super) struct Pods<'a> {
+    inventory: &'a Inventory<'a>,
     /// Indexed by [`PodIndex`]. Only [`Self::set_ready`] changes readiness.
-    pub(super) replicas: Vec<Replica>,
+    replicas: Vec<Replica>,
     /// The number of ready pods of each workload.
     ready: Vec<u32>,
     /// The number of ready pods of each budget.
@@ -159,22 +135,38 @@ pub(super) struct Health {
     labels: BTreeMap<PodIndex, PodIndex>,
 }
 
-impl Health {
-    pub(super) fn new(inventory: &Inventory<'_>) -> Self {
-        let mut health = Self {
+impl Index<PodIndex> for Pods<'_> {
+    type Output = Replica;
+
+    fn index(&self, pod: PodIndex) -> &Replica {
+        &self.replicas[pod.0]
+    }
+}
+
+impl IndexMut<PodIndex> for Pods<'_> {
+    fn index_mut(&mut self, pod: PodIndex) -> &mut Replica {
+        &mut self.replicas[pod.0]
+    }
+}
+
+impl<'a> Pods<'a> {
+    pub(super) fn new(inventory: &'a Inventory<'a>) -> Self {
+        let mut pods = Self {
+            inventory,
             replicas: vec![Replica::default(); inventory.model.pod_count()],
             ready: vec![0; inventory.workloads.len()],
             healthy: vec![0; inventory.budgets.all().len()],
             labels: BTreeMap::new(),
         };
         for pod in inventory.pods() {
-            health.restore(inventory, pod);
+            pods.restore(pod);
         }
-        health
+        pods
     }
 
     /// Sets a pod to the state that the input shows.
-    pub(super) fn restore(&mut self, inventory: &Inventory<'_>, pod: PodIndex) {
+    pub(super) fn restore(&mut self, pod: PodIndex) {
+        let inventory = self.inventory;
         let facts = inventory.pod(pod);
         let node = inventory.model.initial_node(pod);
         let is_stateful = inventory.workload_of(pod).is_stateful_set();
@@ -188,7 +180,7 @@ impl Health {
         let terminating_on = if facts.is_terminating { node } else { None };
 
         let is_ready = inventory.is_healthy(pod);
-        self.set_ready(inventory, pod, is_ready);
+        self.set_ready(pod, is_ready);
         self.replicas[pod.0] = Replica {
             stage,
             is_ready,
@@ -198,15 +190,15 @@ impl Health {
         };
     }
 
-    pub(super) fn set_ready(&mut self, inventory: &Inventory<'_>, pod: PodIndex, is_ready: bool) {
+    pub(super) fn set_ready(&mut self, pod: PodIndex, is_ready: bool) {
         let was_ready = std::mem::replace(&mut self.replicas[pod.0].is_ready, is_ready);
         if was_ready == is_ready {
             return;
         }
 
         let update = |count: &mut u32| *count = if is_ready { *count + 1 } else { *count - 1 };
-        update(&mut self.ready[inventory.pod(pod).workload]);
-        for budget in inventory.budgets.of(self.labelled_like(pod)) {
+        update(&mut self.ready[self.inventory.pod(pod).workload]);
+        for budget in self.inventory.budgets.of(self.labelled_like(pod)) {
             update(&mut self.healthy[budget.0]);
         }
     }
@@ -227,15 +219,10 @@ impl Health {
     }
 
     /// Exchanges the roles of two pods, and with them their budgets.
-    pub(super) fn exchange_labels(
-        &mut self,
-        inventory: &Inventory<'_>,
-        one: PodIndex,
-        other: PodIndex,
-    ) {
+    pub(super) fn exchange_labels(&mut self, one: PodIndex, other: PodIndex) {
         let readiness = [one, other].map(|pod| (pod, self.replicas[pod.0].is_ready));
         for (pod, _) in readiness {
-            self.set_ready(inventory, pod, false);
+            self.set_ready(pod, false);
         }
 
         let labels_of_one = self.labelled_like(one);
@@ -243,7 +230,7 @@ impl Health {
         self.labels.insert(other, labels_of_one);
 
         for (pod, is_ready) in readiness {
-            self.set_ready(inventory, pod, is_ready);
+            self.set_ready(pod, is_ready);
         }
     }
 
@@ -253,5 +240,110 @@ impl Health {
 
     pub(super) fn healthy_pods(&self, budget: BudgetIndex) -> u32 {
         self.healthy[budget.0]
+    }
+
+    /// Returns all pods of the pod's workload.
+    pub(super) fn siblings(&self, pod: PodIndex) -> &'a [PodIndex] {
+        self.inventory.members(self.inventory.pod(pod).workload)
+    }
+
+    /// Returns the budgets that select a pod now.
+    pub(super) fn budgets_of(&self, pod: PodIndex) -> &'a [BudgetIndex] {
+        self.inventory.budgets.of(self.labelled_like(pod))
+    }
+
+    /// Returns the pods that a budget selects now.
+    pub(super) fn budget_pods(&self, budget: BudgetIndex) -> impl Iterator<Item = PodIndex> {
+        let pods = self.inventory.budget_pods(budget);
+        pods.map(|pod| self.with_labels_of(pod))
+    }
+
+    /// Returns the role that a pod has now.
+    pub(super) fn role(&self, pod: PodIndex) -> Option<Role> {
+        self.inventory.pod(self.labelled_like(pod)).role
+    }
+
+    pub(super) fn is_primary(&self, pod: PodIndex) -> bool {
+        self.role(pod) == Some(Role::Primary)
+    }
+
+    /// Returns the pod's only budget, if an operator can open it.
+    pub(super) fn gate(&self, pod: PodIndex) -> Option<Gate> {
+        Some(Gate {
+            operator: self.inventory.operator_of(self.labelled_like(pod))?,
+            budget: *self.budgets_of(pod).first()?,
+        })
+    }
+
+    /// Returns the hold of a busy rule. It applies only to the pod of the input, and not to a replacement.
+    pub(super) fn busy_hold(&self, pod: PodIndex) -> Option<&'a BusyHold> {
+        if self[pod].is_original() {
+            self.inventory.pod(pod).busy.as_ref()
+        } else {
+            None
+        }
+    }
+
+    /// Returns the state of the pod, or of its latest replacement, at this time.
+    pub(super) fn eviction_state(&self, pod: PodIndex) -> PodState {
+        let replica = self[pod];
+        let initial = self.inventory.model.eviction_state(pod);
+
+        let is_pending =
+            self.inventory.pod(pod).is_pending && replica.is_original() && !replica.is_ready;
+        let phase = if is_pending {
+            PodPhase::Pending
+        } else {
+            PodPhase::Running
+        };
+        let readiness = if replica.is_ready {
+            Readiness::Ready
+        } else if initial.readiness == Readiness::Unknown && replica.is_original() {
+            Readiness::Unknown
+        } else {
+            Readiness::NotReady
+        };
+
+        PodState {
+            phase,
+            readiness,
+            is_terminating: false,
+            ..initial
+        }
+    }
+
+    /// Returns whether the pod, or its latest replacement, has a node and will become ready.
+    pub(super) fn is_starting(&self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let replica = self[pod];
+        let starts = if replica.removal.is_some() {
+            inventory.becomes_ready(pod)
+        } else {
+            inventory.pod(pod).is_starting
+        };
+        starts && !replica.is_ready && matches!(replica.stage, Stage::Bound(_))
+    }
+
+    /// Returns whether the pod is ready or starting, and is not about to leave for a replacement.
+    pub(super) fn will_serve(&self, pod: PodIndex) -> bool {
+        (self[pod].is_ready || self.is_starting(pod)) && !self.has_placed_replacement(pod)
+    }
+
+    /// Returns whether the pod is detached, and its workload has enough pods on nodes without it.
+    pub(super) fn has_placed_replacement(&self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let is_detached = |pod| inventory.is_detached(pod) && self[pod].is_original();
+        if !is_detached(pod) {
+            return false;
+        }
+
+        let remains = |other: &&PodIndex| {
+            let replica = self[**other];
+            let has_node = replica.is_ready || matches!(replica.stage, Stage::Bound(_));
+            // The detached pods get the replacements in the order of their indexes.
+            has_node && (!is_detached(**other) || **other > pod)
+        };
+        let desired = inventory.desired_pods(inventory.pod(pod).workload) as usize;
+        self.siblings(pod).iter().filter(remains).count() >= desired
     }
 }
