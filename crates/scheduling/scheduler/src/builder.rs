@@ -8,14 +8,19 @@
 //!    `drain` adds surge nodes, and `projection` applies the steps of a plan.
 //! 3. [`Builder::finish`] resolves the references between the objects, and returns the model. `finish.rs` lists its
 //!    steps in order, and most other submodules implement one of them.
+//!
+//! Each field of the builder is a part with its own methods, which take the other parts that they need as parameters.
+//! The builder only has the steps that span several parts.
 
 mod admission;
 mod autoscalers;
 mod budget_causes;
 mod claims;
+mod coverage;
 mod daemons;
 mod dedicated;
 mod dependent_labels;
+mod devices;
 mod drain;
 mod feature_gates;
 mod finish;
@@ -24,15 +29,18 @@ mod free_resources;
 mod groups;
 mod health;
 mod inferred_groups;
+mod interner;
 mod known_types;
 mod missing;
+mod namespaces;
 mod node;
+mod nodes;
 mod nominations;
 mod pod;
 mod pod_budgets;
+mod pods;
 mod prices;
 mod projection;
-mod replicas;
 mod reported_types;
 mod requests;
 mod rollout;
@@ -44,25 +52,27 @@ mod starting;
 mod tests;
 mod volumes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use belay_kube_rules::labels::is_ignored;
+use belay_messages::Warning;
 use belay_objects::{
-    DaemonSet, DeviceInterner, Event, InputContext, InputSource, InstanceType, KarpenterMetrics,
-    Kind, Meta, Node, NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget,
-    Resources, SecurityPolicy,
+    InputContext, InstanceType, KarpenterMetrics, Kind, Object, Pod, SpreadConstraint,
 };
-use foldhash::fast::RandomState;
 
-use crate::model::expression::{Labels, labels};
-use crate::model::recreation::Recreation;
-use crate::model::shape::{Requests, Shape};
-use crate::model::{Resource, WELL_KNOWN_RESOURCES};
 use crate::names::{Name, Names};
-use crate::new_node::DeviceObjects;
-use admission::Admission;
+use admission::{Admission, ClaimObjects, ReviewedBuilder, Reviewer};
+use autoscalers::Autoscalers;
+use coverage::Coverage;
+use daemons::DaemonSets;
+use devices::DeviceStore;
+use interner::Interner;
+use known_types::KnownTypes;
+use namespaces::Namespaces;
+use nodes::Nodes;
 use pod::PodEntry;
+use pod_budgets::Budgets;
+use pods::Pods;
 use volumes::Storage;
 
 pub(crate) use admission::{Quotas, Replacement, Replacements};
@@ -79,104 +89,55 @@ pub(crate) use stalls::Stalls;
 /// and VolumeAttachments accumulate.
 #[derive(Clone, Debug, Default)]
 pub struct Builder {
-    // The interned values, which the model refers to by index.
-    names: Names,
-    /// The names of the resources, indexed by [`Resource`].
-    resources: Vec<Name>,
-    shapes: Vec<Arc<Shape>>,
-    /// Indexes into `shapes`.
-    shape_indexes: HashMap<Arc<Shape>, u32, RandomState>,
+    interner: Interner,
+    coverage: Coverage,
 
-    // Nodes, and the autoscalers that add and remove them.
-    nodes: BTreeMap<String, Node>,
-    node_claims: BTreeMap<String, NodeClaim>,
-    node_pools: BTreeMap<String, NodePool>,
-    /// The input has a NodePool or a recognized node group. Removing nodes does not change this.
-    has_pools: bool,
-    /// `NAMESPACE/NAME` of each CapacityBuffer.
-    capacity_buffers: BTreeSet<String>,
-    /// Only the Events with which Karpenter nominates a node for a pod are used.
-    events: Vec<Event>,
-    autoscaler_pods: autoscalers::AutoscalerPods,
-    /// The `status` key of Cluster Autoscaler's status ConfigMap.
-    autoscaler_status: Option<String>,
-    group_priorities: Option<BTreeMap<String, i64>>,
-    /// The nodes from `--node-template`.
-    saved_nodes: Arc<SavedNodes>,
-    reports_empty_groups: bool,
-    /// Set if the objects are a [`Projection`]. Removing other nodes does not change what a node exists for.
-    dedicated: Option<HashMap<String, String>>,
+    // Nodes, and what decides which nodes can be added.
+    pub(crate) nodes: Nodes,
+    autoscalers: Autoscalers,
+    known_types: KnownTypes,
 
     // Pods, and the objects that create, admit and protect them.
-    /// Shared between the copies of the builder, until a copy changes the pod.
-    pods: Vec<Arc<PodEntry>>,
-    /// Indexes into `pods`, by namespace and name.
-    pod_indexes: HashMap<(Name, Name), usize, RandomState>,
-    /// The `PodScheduled` conditions that are false, by namespace and name.
-    unscheduled: HashMap<(Name, Name), PodCondition>,
-    /// The labels of each namespace.
-    namespaces: HashMap<Name, Labels>,
-    /// The namespaces with the label `belay.dev/ignore=true`.
-    ignored_namespaces: BTreeSet<Name>,
-    /// Shared, because a plan keeps several copies of the builder.
-    budgets: BTreeMap<(String, String), Arc<PodDisruptionBudget>>,
-    daemon_sets: BTreeMap<(String, String), DaemonSet>,
-    /// New or changed DaemonSets that `fit` evaluates, by namespace and name.
-    target_daemon_sets: HashMap<(Name, Name), fit_targets::TargetDaemonSet>,
+    pods: Pods,
+    namespaces: Namespaces,
+    daemon_sets: DaemonSets,
     admission: Admission,
-    /// Set by [`Self::review_replacements`].
-    recreations: Arc<[Recreation]>,
+    pub(crate) budgets: Budgets,
 
     // Volumes and devices.
     storage: Storage,
-    devices: DeviceObjects,
-    device_interner: DeviceInterner,
-    /// The feature gates that the cluster's objects use. Set when the first new object is added.
-    used_gates: Option<feature_gates::UsedGates>,
-
-    // Instance types and prices.
-    types: Vec<InstanceType>,
-    metrics: KarpenterMetrics,
-    pricing: prices::Pricing,
-    /// Set if the objects are a [`Projection`], whose instance types are already complete.
-    fixed_prices: Option<projection::FixedPrices>,
-
-    // How complete the input is.
-    /// Kinds that were read, including those with no objects.
-    read_kinds: BTreeSet<Kind>,
-    source: InputSource,
+    devices: DeviceStore,
 }
 
 impl Builder {
     /// Adds an object and marks its kind as read.
     pub fn add_object(&mut self, object: Object) {
-        self.read_kinds.insert(object.kind());
-        self.has_pools = self.has_pools || inferred_groups::shows_pools(&object);
+        self.coverage.read_kinds.insert(object.kind());
 
         let namespace = object.metadata().namespace.clone();
         let name = object.metadata().name.clone();
         match object {
-            Object::Node(node) => {
-                self.nodes.insert(name, *node);
-            }
-            Object::NodePool(pool) => {
-                self.node_pools.insert(name, *pool);
-            }
-            Object::NodeClaim(claim) => {
-                self.node_claims.insert(name, *claim);
-            }
+            Object::Node(node) => self.nodes.add_node(name, *node),
+            Object::NodePool(pool) => self.nodes.add_pool(name, *pool),
+            Object::NodeClaim(claim) => self.nodes.add_claim(name, *claim),
             Object::CapacityBuffer(_) => {
-                self.capacity_buffers.insert(format!("{namespace}/{name}"));
+                self.autoscalers
+                    .capacity_buffers
+                    .insert(format!("{namespace}/{name}"));
             }
-            Object::Event(event) => self.events.push(*event),
+            Object::Event(event) => self.autoscalers.events.push(*event),
 
             Object::Pod(pod) => self.add_pod(&pod),
-            Object::Namespace(object) => self.add_namespace(&object.metadata),
+            Object::Namespace(object) => {
+                self.admission.add_namespace(&object.metadata);
+                self.namespaces
+                    .add(&mut self.interner.names, &object.metadata);
+            }
             Object::PodDisruptionBudget(budget) => {
-                self.budgets.insert((namespace, name), budget.into());
+                self.budgets.add((namespace, name), budget.into());
             }
             Object::DaemonSet(set) => {
-                self.daemon_sets.insert((namespace, name), *set);
+                self.daemon_sets.objects.insert((namespace, name), *set);
             }
 
             Object::LimitRange(range) => {
@@ -216,51 +177,41 @@ impl Builder {
             }
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
 
-            Object::ResourceSlice(slice) => {
-                let slice = self.device_interner.intern(*slice);
-                self.devices.slices.insert(name, slice);
-            }
+            Object::ResourceSlice(slice) => self.devices.add_slice(name, *slice),
             Object::ResourceClaim(claim) => {
-                self.devices.claims.insert((namespace, name), *claim);
+                self.devices
+                    .objects
+                    .claims
+                    .insert((namespace, name), *claim);
             }
             Object::ResourceClaimTemplate(template) => {
-                self.devices.templates.insert((namespace, name), *template);
+                self.devices
+                    .objects
+                    .templates
+                    .insert((namespace, name), *template);
             }
             Object::DeviceClass(class) => {
-                self.devices.classes.insert(name, *class);
+                self.devices.objects.classes.insert(name, *class);
             }
             Object::DeviceTaintRule(rule) => {
-                self.devices.taint_rules.insert(name, *rule);
+                self.devices.objects.taint_rules.insert(name, *rule);
             }
         }
     }
 
     /// Like [`Self::add_object`], for a borrowed pod.
     pub fn add_pod(&mut self, pod: &Pod) {
-        self.read_kinds.insert(Kind::Pod);
-        self.autoscaler_pods.observe(pod);
+        self.coverage.read_kinds.insert(Kind::Pod);
+        self.autoscalers.pods.observe(pod);
 
-        let mut entry = self.pod_entry(pod);
+        let mut entry = PodEntry::new(&mut self.interner, pod);
         if let Some(entry) = &mut entry
             && let Some(templates) = &mut self.admission.templates
         {
             entry.template = Some(Arc::make_mut(templates).add(pod));
         }
 
-        let key = (
-            self.names.intern(&pod.metadata.namespace),
-            self.names.intern(&pod.metadata.name),
-        );
-        let conditions = &pod.status.conditions;
-        match conditions
-            .iter()
-            .find(|condition| condition.is_unscheduled())
-        {
-            Some(condition) => self.unscheduled.insert(key, condition.clone()),
-            None => self.unscheduled.remove(&key),
-        };
-
-        self.store_pod(key, entry);
+        self.pods.insert(&mut self.interner.names, pod, entry);
     }
 
     /// Adds an object that does not exist in the cluster yet, without marking its kind as read.
@@ -268,148 +219,117 @@ impl Builder {
     /// Call this after adding the existing objects.
     pub fn add_new_object(&mut self, object: Object) {
         // These steps read the existing objects, so they run before the new one is among them.
-        let object = self.admit_object(object);
+        let object = self.reviewer().admit_object(object);
         self.storage.record_new(&object);
-        self.record_used_gates();
+        self.devices.record_used_gates();
 
-        let previous_read_kinds = self.read_kinds.clone();
+        let previous_read_kinds = self.coverage.read_kinds.clone();
         self.add_object(object);
-        self.read_kinds = previous_read_kinds;
+        self.coverage.read_kinds = previous_read_kinds;
     }
 
     /// Sets what the input shows in addition to its objects.
     pub fn set_context(&mut self, context: InputContext) {
-        self.read_kinds.extend(context.read_kinds);
-        self.source = context.source;
+        self.coverage.read_kinds.extend(context.read_kinds);
+        self.coverage.source = context.source;
         self.admission.lacks_security_contexts = context.lacks_security_contexts;
-        self.metrics = context.karpenter_metrics;
-        self.autoscaler_status = context.autoscaler_status;
-        self.group_priorities = context.group_priorities;
+        self.known_types.metrics = context.karpenter_metrics;
+        self.autoscalers.status = context.autoscaler_status;
+        self.autoscalers.group_priorities = context.group_priorities;
     }
 
     /// Records that all objects of this kind were read, even if there are none.
     pub fn mark_read(&mut self, kind: Kind) {
-        self.read_kinds.insert(kind);
+        self.coverage.read_kinds.insert(kind);
     }
 
     /// Sets the instance types that can be launched. By default, only the types of existing nodes are known.
     pub fn set_instance_types(&mut self, types: Vec<InstanceType>) {
-        self.types = types;
+        self.known_types.types = types;
     }
 
     /// Sets Karpenter's metrics. Their types and prices are used unless
     /// [instance types](Self::set_instance_types) are set.
     pub fn set_karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
-        self.metrics = metrics;
+        self.known_types.metrics = metrics;
     }
 
     /// Sets the `status` key of Cluster Autoscaler's status ConfigMap.
     pub fn set_cluster_autoscaler_status(&mut self, status: String) {
-        self.autoscaler_status = Some(status);
+        self.autoscalers.status = Some(status);
     }
 
-    /// Stores a namespace's Pod Security level and its labels.
-    fn add_namespace(&mut self, meta: &Meta) {
-        let policies = &mut self.admission.security_policies;
-        match SecurityPolicy::enforced_in(meta) {
-            Some(policy) => policies.insert(meta.name.clone(), policy),
-            None => policies.remove(&meta.name),
-        };
+    /// Gives every node a price, by falling back to list prices and then to estimates, and offers more instance types.
+    pub fn estimate_missing_prices(&mut self) {
+        self.known_types.estimates_prices = true;
+    }
 
-        let labels = labels(&mut self.names, &meta.labels);
-        let name = self.names.intern(&meta.name);
-        self.namespaces.insert(name, labels);
+    /// Sets the nodes that describe groups without a usable node. Do not call it for a plan.
+    pub fn set_saved_nodes(&mut self, nodes: Arc<SavedNodes>) {
+        self.nodes.saved = nodes;
+    }
 
-        if is_ignored(&meta.labels) {
-            self.ignored_namespaces.insert(name);
-        } else {
-            self.ignored_namespaces.remove(&name);
+    /// Adds a warning that lists the autoscaler's empty groups which no saved node describes.
+    pub fn report_empty_groups(&mut self) {
+        self.autoscalers.reports_empty_groups = true;
+    }
+
+    /// Adds a copy of `pod` with the name `copy`. The copy has no node. Ignores an unknown pod.
+    pub fn add_replica(&mut self, namespace: &str, pod: &str, copy: &str) {
+        if let Some(index) = self.find_pod(namespace, pod) {
+            let name = self.interner.names.intern(copy);
+            self.pods.add_replica(index, name);
         }
     }
 
-    /// Stores the latest version of the pod with this namespace and name. `entry` is `None` if the pod has finished and
-    /// will not be recreated.
-    fn store_pod(&mut self, key: (Name, Name), entry: Option<PodEntry>) {
-        match (self.pod_indexes.get(&key), entry) {
-            (Some(index), Some(entry)) => self.pods[*index] = Arc::new(entry),
-            // Removing the entry would shift the indexes of the later pods.
-            (Some(index), None) => Arc::make_mut(&mut self.pods[*index]).is_gone = true,
-            (None, Some(entry)) => {
-                self.pod_indexes.insert(key, self.pods.len());
-                self.pods.push(Arc::new(entry));
-            }
-            (None, None) => {}
+    /// Replaces a pod with one that also has this spread constraint, and has no node. Ignores an unknown pod.
+    pub fn recreate_with_spread(
+        &mut self,
+        namespace: &str,
+        pod: &str,
+        constraint: &SpreadConstraint,
+    ) {
+        if let Some(index) = self.find_pod(namespace, pod) {
+            self.pods
+                .recreate_with_spread(&mut self.interner, index, constraint);
         }
     }
 
-    /// Returns the index of a pod, unless it was removed, or has finished and will not be recreated.
-    fn pod_index(&self, namespace: &str, name: &str) -> Option<usize> {
-        let namespace = self.names.find(namespace)?;
-        let name = self.names.find(name)?;
-        let index = *self.pod_indexes.get(&(namespace, name))?;
-        (!self.pods[index].is_gone).then_some(index)
+    /// Sets a pod's node. Ignores an unknown pod.
+    pub fn bind_pod(&mut self, namespace: &str, pod: &str, node: &str) {
+        if let Some(index) = self.find_pod(namespace, pod) {
+            self.pods.make_mut(index).node = self.interner.names.intern(node);
+        }
     }
 
-    /// Converts a pod to an entry. Returns `None` if the pod has finished and will not be recreated.
-    fn pod_entry(&mut self, pod: &Pod) -> Option<PodEntry> {
-        let meta = &pod.metadata;
-        let requests = self.intern_requests(&requests::for_pod(pod));
-        let shape = Shape::new(
-            &mut self.names,
-            &meta.namespace,
-            &meta.labels,
-            &pod.spec,
-            requests,
-        );
-
-        let shape_index = self.intern_shape(shape);
-        PodEntry::new(&mut self.names, pod, shape_index)
+    fn find_pod(&self, namespace: &str, name: &str) -> Option<usize> {
+        self.pods.find(&self.interner.names, namespace, name)
     }
 
-    /// Returns the index of a shape, registering it on first use.
-    fn intern_shape(&mut self, shape: Shape) -> u32 {
-        if let Some(index) = self.shape_indexes.get(&shape) {
-            return *index;
-        }
-
-        let index = self.shapes.len() as u32;
-        let shape = Arc::new(shape);
-        self.shapes.push(Arc::clone(&shape));
-        self.shape_indexes.insert(shape, index);
-        index
+    /// Returns the quotas of these namespaces. Call this before adding new pods or removing any.
+    fn current_quotas(&self, namespaces: &BTreeSet<&str>) -> (Quotas, Vec<Warning>) {
+        self.admission
+            .current_quotas(&self.interner, &self.pods, self.claims(), namespaces)
     }
 
-    /// Interns a pod's requests and adds one unit of the `pods` resource. All amounts are in thousandths.
-    fn intern_requests(&mut self, requests: &Resources) -> Requests {
-        let mut amounts = vec![(self.intern_resource("pods"), 1000)];
-        for (name, amount) in requests {
-            if amount.milli() > 0 && name != "pods" {
-                amounts.push((self.intern_resource(name), amount.milli()));
-            }
+    fn claims(&self) -> ClaimObjects<'_> {
+        ClaimObjects {
+            storage: &self.storage,
+            devices: &self.devices.objects,
         }
-
-        amounts.sort_unstable();
-        amounts.into()
     }
 
-    /// Returns the index of a resource, registering it on first use.
-    fn intern_resource(&mut self, name: &str) -> Resource {
-        // The well-known resources come first, because their indexes are fixed.
-        if self.resources.is_empty() {
-            self.resources = WELL_KNOWN_RESOURCES
-                .iter()
-                .map(|name| self.names.intern(name))
-                .collect();
+    fn reviewer(&mut self) -> Reviewer<'_> {
+        Reviewer {
+            admission: &mut self.admission,
+            claims: ClaimObjects {
+                storage: &self.storage,
+                devices: &self.devices.objects,
+            },
+            names: &self.interner.names,
+            namespaces: &self.namespaces,
+            coverage: &self.coverage,
         }
-
-        let name = self.names.intern(name);
-        if let Some(index) = self.resources.iter().position(|other| *other == name) {
-            return Resource(index as u16);
-        }
-
-        let index = self.resources.len();
-        self.resources.push(name);
-        Resource(index as u16)
     }
 }
 

@@ -6,6 +6,7 @@ mod existing_usage;
 mod limit_ranges;
 mod quota;
 mod replacements;
+mod templates;
 mod updates;
 mod usage;
 mod validation;
@@ -19,14 +20,17 @@ use belay_objects::{
     RuntimeClass, SecurityPolicy,
 };
 
-use super::Builder;
-use replacements::Templates;
+use super::coverage::Coverage;
+use super::namespaces::Namespaces;
+use crate::names::Names;
+use templates::Templates;
 use usage::Usage;
 
+pub(super) use claims::ClaimObjects;
 pub use quota::rejects_another_pod;
 pub(crate) use quota::{Creation, Quotas};
 pub use replacements::recreation_of;
-pub(crate) use replacements::{Replacement, Replacements};
+pub(crate) use replacements::{Replacement, Replacements, ReviewedBuilder};
 
 /// The objects that admission plugins read.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +48,7 @@ pub(super) struct Admission {
     /// Whether a new pod uses each claim that does not exist yet, by kind, namespace and name.
     new_claims: BTreeMap<(Kind, String, String), bool>,
     /// The Pod Security Standard of each namespace that enforces one.
-    pub(super) security_policies: BTreeMap<String, SecurityPolicy>,
+    security_policies: BTreeMap<String, SecurityPolicy>,
     /// The input omits security contexts, so a pod can have one that is not shown.
     pub(super) lacks_security_contexts: bool,
     /// The templates of the existing pods, until they are reviewed. Shared, because a plan copies the builder.
@@ -60,6 +64,34 @@ impl Admission {
         self.add_priority(spec);
     }
 
+    /// Stores a namespace's Pod Security level.
+    pub(super) fn add_namespace(&mut self, meta: &Meta) {
+        match SecurityPolicy::enforced_in(meta) {
+            Some(policy) => self.security_policies.insert(meta.name.clone(), policy),
+            None => self.security_policies.remove(&meta.name),
+        };
+    }
+
+    /// Returns the request that creates a pod, given its spec after admission.
+    pub(super) fn creation(
+        &self,
+        claims: ClaimObjects<'_>,
+        meta: &Meta,
+        spec: &PodSpec,
+    ) -> Creation {
+        let mut usages = Vec::new();
+        if self.quotas.contains_key(&meta.namespace) {
+            usages.push(Usage::of_pod(spec));
+            usages.extend(self.claim_usages(claims, meta, spec));
+        }
+
+        Creation {
+            namespace: meta.namespace.clone(),
+            rejection: None,
+            usages,
+        }
+    }
+
     /// Gives a quota from a manifest the status of the existing quota if their scopes are equal, and otherwise none.
     fn inherit_status(&self, quota: &mut ResourceQuota) {
         let existing = self
@@ -73,7 +105,16 @@ impl Admission {
     }
 }
 
-impl Builder {
+/// Runs the admission of new objects, which also reads other parts of the builder.
+pub(super) struct Reviewer<'a> {
+    pub(super) admission: &'a mut Admission,
+    pub(super) claims: ClaimObjects<'a>,
+    pub(super) names: &'a Names,
+    pub(super) namespaces: &'a Namespaces,
+    pub(super) coverage: &'a Coverage,
+}
+
+impl Reviewer<'_> {
     /// Returns an object from a manifest as the API server would store it, and records it if it is a new claim. Call
     /// this before adding the object.
     pub(super) fn admit_object(&mut self, mut object: Object) -> Object {
@@ -81,28 +122,13 @@ impl Builder {
             self.admission.inherit_status(quota);
         }
 
-        if self.is_new_claim(&object) {
+        if self.claims.is_new(&object) {
             let meta = object.metadata();
             let key = (object.kind(), meta.namespace.clone(), meta.name.clone());
             self.admission.new_claims.insert(key, false);
         }
 
         object
-    }
-
-    /// Returns whether the object is a PersistentVolumeClaim or a ResourceClaim that does not exist yet.
-    fn is_new_claim(&self, object: &Object) -> bool {
-        let Meta {
-            namespace, name, ..
-        } = object.metadata();
-        match object {
-            Object::PersistentVolumeClaim(_) => self.storage.claim(namespace, name).is_none(),
-            Object::ResourceClaim(_) => {
-                let key = (namespace.clone(), name.clone());
-                !self.devices.claims.contains_key(&key)
-            }
-            _ => false,
-        }
     }
 
     /// Admits a new pod, and runs the checks that do not depend on other new pods. [`Quotas::create`] runs the rest.
@@ -125,8 +151,10 @@ impl Builder {
             .extend([Kind::LimitRange, Kind::ResourceQuota]);
 
         // The class checks need the spec as it was written, so they run before `admit` changes it.
-        let rejection_as_written =
-            invalid.or_else(|| self.admission.class_rejection(&self.read_kinds, spec));
+        let rejection_as_written = invalid.or_else(|| {
+            self.admission
+                .class_rejection(&self.coverage.read_kinds, spec)
+        });
         self.admission.admit(namespace, spec);
         let rejection = rejection_as_written
             .or_else(|| self.admission.limit_range_rejection(namespace, spec))
@@ -134,29 +162,14 @@ impl Builder {
 
         Creation {
             rejection,
-            ..self.creation(meta, spec)
+            ..self.admission.creation(self.claims, meta, spec)
         }
     }
 
     /// Applies admission to the template in `spec`, and returns the request that created an existing pod from it.
     pub(super) fn existing_pod_creation(&mut self, meta: &Meta, spec: &mut PodSpec) -> Creation {
         self.admission.admit(&meta.namespace, spec);
-        self.creation(meta, spec)
-    }
-
-    /// Returns the request that creates a pod, given its spec after admission.
-    pub(super) fn creation(&self, meta: &Meta, spec: &PodSpec) -> Creation {
-        let mut usages = Vec::new();
-        if self.admission.quotas.contains_key(&meta.namespace) {
-            usages.push(Usage::of_pod(spec));
-            usages.extend(self.claim_usages(meta, spec));
-        }
-
-        Creation {
-            namespace: meta.namespace.clone(),
-            rejection: None,
-            usages,
-        }
+        self.admission.creation(self.claims, meta, spec)
     }
 }
 

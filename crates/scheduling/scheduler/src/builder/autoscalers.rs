@@ -1,6 +1,6 @@
 //! Reads the settings of Cluster Autoscaler and Karpenter from their pods, and what Cluster Autoscaler reads of a pod.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_kube_rules::PodPhase;
 use belay_kube_rules::annotations::{MIRROR, SAFE_TO_EVICT, SafeToEvict};
@@ -8,12 +8,27 @@ use belay_kube_rules::drainability::{self, DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use belay_kube_rules::duration::grace_period;
 use belay_kube_rules::eviction::Readiness;
 use belay_objects::autoscaler_flags::{CLUSTER_AUTOSCALER, KARPENTER, SPOT_TO_SPOT};
-use belay_objects::{NodePool, Options, Owner, Pod, Preferences};
+use belay_objects::{Event, NodePool, Options, Owner, Pod, Preferences};
 use jiff::Timestamp;
 
 use crate::model::PoolKind;
 use crate::model::autoscaler::DrainFacts;
 use crate::names::{Name, Names};
+
+/// What the input shows about the settings and the state of Cluster Autoscaler and Karpenter.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Autoscalers {
+    pub(super) pods: AutoscalerPods,
+    /// The `status` key of Cluster Autoscaler's status ConfigMap.
+    pub(super) status: Option<String>,
+    pub(super) group_priorities: Option<BTreeMap<String, i64>>,
+    /// The model gets a warning about the empty groups in the status.
+    pub(super) reports_empty_groups: bool,
+    /// `NAMESPACE/NAME` of each CapacityBuffer.
+    pub(super) capacity_buffers: BTreeSet<String>,
+    /// Only the Events with which Karpenter nominates a node for a pod are used.
+    pub(super) events: Vec<Event>,
+}
 
 /// The newest unfinished pod of each autoscaler.
 #[derive(Clone, Debug, Default)]

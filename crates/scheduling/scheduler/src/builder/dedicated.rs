@@ -9,11 +9,11 @@ use belay_kube_rules::labels::OS;
 use belay_kube_rules::managers::is_system_namespace;
 use belay_kube_rules::operators::Operator;
 
-use super::Builder;
+use super::volumes::Storage;
 use crate::ids::{IdVec, NodeId, PodId};
 use crate::model::autoscaler::Membership;
 use crate::model::{Cluster, Node, Pod, PoolKind, Taint};
-use crate::names::Name;
+use crate::names::{Name, Names};
 use crate::new_node::reference_node::static_name;
 
 /// The host ports of an ingress controller.
@@ -37,36 +37,38 @@ struct AgentPods {
     has_web_port: bool,
 }
 
-impl Builder {
-    /// Maps each value that a bound PersistentVolume's node affinity requires, such as a host name, to one such volume.
-    /// Omits the volumes of pods that would have to move, because the simulation keeps their nodes.
-    pub(super) fn idle_local_volumes(&self, pods: &IdVec<PodId, Pod>) -> HashMap<String, String> {
-        let in_use: HashSet<(&str, &str)> = pods
-            .iter()
-            .filter(|pod| pod.is_movable && pod.node.is_some())
-            .flat_map(|pod| pod.claims.iter().map(|claim| (pod.namespace, *claim)))
-            .map(|(namespace, claim)| (self.names.text(namespace), self.names.text(claim)))
-            .collect();
+/// Maps each value that a bound PersistentVolume's node affinity requires, such as a host name, to one such volume.
+/// Omits the volumes of pods that would have to move, because the simulation keeps their nodes.
+pub(super) fn idle_local_volumes(
+    names: &Names,
+    storage: &Storage,
+    pods: &IdVec<PodId, Pod>,
+) -> HashMap<String, String> {
+    let in_use: HashSet<(&str, &str)> = pods
+        .iter()
+        .filter(|pod| pod.is_movable && pod.node.is_some())
+        .flat_map(|pod| pod.claims.iter().map(|claim| (pod.namespace, *claim)))
+        .map(|(namespace, claim)| (names.text(namespace), names.text(claim)))
+        .collect();
 
-        let mut found = Vec::new();
-        for (name, volume) in &self.storage.volumes {
-            if volume.status.phase == "Bound"
-                && let Some(claim) = &volume.spec.claim_ref
-                && !in_use.contains(&(&*claim.namespace, &*claim.name))
-            {
-                found.extend(
-                    volume
-                        .spec
-                        .required_values()
-                        .map(|value| (value.clone(), name.clone())),
-                );
-            }
+    let mut found = Vec::new();
+    for (name, volume) in &storage.volumes {
+        if volume.status.phase == "Bound"
+            && let Some(claim) = &volume.spec.claim_ref
+            && !in_use.contains(&(&*claim.namespace, &*claim.name))
+        {
+            found.extend(
+                volume
+                    .spec
+                    .required_values()
+                    .map(|value| (value.clone(), name.clone())),
+            );
         }
-
-        // Sort so that the choice among the volumes of one value does not depend on the order of the hash map.
-        found.sort_unstable();
-        found.into_iter().collect()
     }
+
+    // Sort so that the choice among the volumes of one value does not depend on the order of the hash map.
+    found.sort_unstable();
+    found.into_iter().collect()
 }
 
 impl Cluster {

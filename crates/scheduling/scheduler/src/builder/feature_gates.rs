@@ -9,7 +9,6 @@ use belay_devices::Features;
 use belay_messages::{Warning, WarningReason};
 use belay_objects::{Device, DeviceAttribute, DeviceClaim, Options, ResourceSliceSpec};
 
-use super::Builder;
 use crate::new_node::DeviceObjects;
 
 const BINDING_CONDITIONS: &str = "DRADeviceBindingConditions";
@@ -137,7 +136,7 @@ fn is_list(value: &DeviceAttribute) -> bool {
 pub(super) struct UsedGates(BTreeMap<&'static str, String>);
 
 impl UsedGates {
-    fn new(objects: &DeviceObjects) -> Self {
+    pub(super) fn new(objects: &DeviceObjects) -> Self {
         let mut used = Self::default();
 
         for (name, slice) in &objects.slices {
@@ -198,54 +197,46 @@ impl UsedGates {
     }
 }
 
-impl Builder {
-    /// Records the gates that the cluster's objects use. Call this before adding an object from a manifest, because
-    /// the API server has not accepted that object's fields.
-    pub(super) fn record_used_gates(&mut self) {
-        if self.used_gates.is_none() {
-            self.used_gates = Some(UsedGates::new(&self.devices));
+/// Handles the gates that objects use, but that would be assumed to be off. Enables those that the cluster's
+/// objects use, and not those that only a manifest uses. Returns a warning for each gate in both cases. The `saved`
+/// slices are treated as objects of the cluster.
+///
+/// `before_manifests` is `None` if all `objects` are from the cluster.
+pub(super) fn infer(
+    objects: &DeviceObjects,
+    before_manifests: Option<&UsedGates>,
+    saved: &DeviceObjects,
+    options: &mut Options,
+) -> Vec<Warning> {
+    let in_input = UsedGates::new(objects);
+    let in_existing_objects = before_manifests.unwrap_or(&in_input);
+    let mut in_cluster = UsedGates::new(saved).0;
+    in_cluster.extend(in_existing_objects.0.clone());
+
+    // Evidence from the cluster replaces that from a manifest.
+    let mut gates = in_input.0;
+    gates.extend(in_cluster.clone());
+
+    let features = Features::from_options(options);
+    let mut warnings = Vec::new();
+    for (gate, evidence) in gates {
+        if !features.is_assumed_off(gate) {
+            continue;
         }
+
+        let message = if in_cluster.contains_key(gate) {
+            options.feature_gates.push((gate.to_owned(), true));
+            format!(
+                "Feature gate {gate} is assumed to be on, because {evidence}. If it is off, pass --feature-gates \
+                 {gate}=false."
+            )
+        } else {
+            format!(
+                "A manifest requires {}: {evidence}.",
+                features.describe_disabled(gate)
+            )
+        };
+        warnings.push(Warning::new(WarningReason::AssumedSetting, message));
     }
-
-    /// Handles the gates that objects use, but that would be assumed to be off. Enables those that the cluster's
-    /// objects use, and not those that only a manifest uses. Returns a warning for each gate in both cases. The `saved`
-    /// slices are treated as objects of the cluster.
-    pub(super) fn infer_feature_gates(
-        &self,
-        saved: &DeviceObjects,
-        options: &mut Options,
-    ) -> Vec<Warning> {
-        // Without objects from manifests, `used_gates` is not set, and the whole input is from the cluster.
-        let in_input = UsedGates::new(&self.devices);
-        let in_existing_objects = self.used_gates.as_ref().unwrap_or(&in_input);
-        let mut in_cluster = UsedGates::new(saved).0;
-        in_cluster.extend(in_existing_objects.0.clone());
-
-        // Evidence from the cluster replaces that from a manifest.
-        let mut gates = in_input.0;
-        gates.extend(in_cluster.clone());
-
-        let features = Features::from_options(options);
-        let mut warnings = Vec::new();
-        for (gate, evidence) in gates {
-            if !features.is_assumed_off(gate) {
-                continue;
-            }
-
-            let message = if in_cluster.contains_key(gate) {
-                options.feature_gates.push((gate.to_owned(), true));
-                format!(
-                    "Feature gate {gate} is assumed to be on, because {evidence}. If it is off, pass --feature-gates \
-                     {gate}=false."
-                )
-            } else {
-                format!(
-                    "A manifest requires {}: {evidence}.",
-                    features.describe_disabled(gate)
-                )
-            };
-            warnings.push(Warning::new(WarningReason::AssumedSetting, message));
-        }
-        warnings
-    }
+    warnings
 }

@@ -3,7 +3,7 @@
 mod nodes;
 mod pods;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::mem;
 use std::sync::Arc;
 
@@ -13,17 +13,17 @@ use belay_objects::{Kind, Options};
 use jiff::Timestamp;
 
 use super::claims::DevicesBuilder;
+use super::nominations::{Nominations, bind_nominated_pods};
 use super::prices::NodePrice;
 use super::saved_nodes::ChosenNodes;
 use super::source::NodeSource;
-use super::{Builder, dedicated, dependent_labels};
+use super::{Builder, ReviewedBuilder, dedicated, dependent_labels, starting};
 use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::model::autoscaler::Autoscaler;
 use crate::model::claims::mark_class_backed;
 use crate::model::expression::Labels;
 use crate::model::offers::Offers;
 use crate::model::pod_budget::PodBudgets;
-use crate::model::prices::PriceInfo;
 use crate::model::saved_nodes::SavedRows;
 use crate::model::topology::{Topology, TopologyBuilder};
 use crate::model::{Cluster, Node, Pod, Pool, PoolKind, Selection, declared_features};
@@ -32,7 +32,8 @@ use crate::new_node::PredictorInput;
 use crate::new_node::predictor::Predictor;
 use crate::node_set::NodeSet;
 use crate::scheduler::daemon_refusal;
-use pods::{TakenPods, convert_pod};
+use nodes::{NodeConverter, all_amounts, amounts, register_resources};
+use pods::{ConvertedPods, convert_pod, convert_pods};
 
 /// The use that a cluster model is built for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,35 +51,41 @@ struct Draft {
     saved_rows: SavedRows,
 }
 
-impl Builder {
-    /// Builds the cluster model for planning, as of `now`.
-    pub fn finish(self, now: Timestamp, options: Options) -> Cluster {
-        self.finish_for(Purpose::Plan, now, options).0
-    }
-
+impl ReviewedBuilder {
     /// Builds the cluster model, and also returns what the prediction of new nodes reads.
     ///
     /// Completes the input, converts the objects, and then derives the rest of the model from the result.
     pub(crate) fn finish_for(
-        mut self,
+        self,
         purpose: Purpose,
         now: Timestamp,
         mut options: Options,
     ) -> (Cluster, PredictorInput) {
-        self.review_replacements();
+        let Self {
+            mut builder,
+            recreations,
+        } = self;
 
-        let mut sources = self.take_node_sources();
-        let saved = self.choose_saved_nodes(&sources, &options);
-        self.infer_groups(&mut sources, &options);
-        self.complete_options(&sources, &mut options);
+        let mut sources = builder.nodes.take_sources(&builder.coverage);
+        let status = builder.autoscalers.status.as_deref();
+        let saved = builder.nodes.choose_saved(
+            &mut builder.interner,
+            &sources,
+            status,
+            &builder.coverage,
+            &options,
+        );
+        builder.nodes.infer_groups(&mut sources, &options);
+        builder.complete_options(&sources, &mut options);
         let assumptions = match purpose {
             // A plan skips these assumptions, because it must not move pods to devices that may not exist.
             Purpose::Plan => Vec::new(),
-            Purpose::Fit => self.make_assumptions(&mut sources, &saved, now, &mut options),
+            Purpose::Fit => builder.make_assumptions(&mut sources, &saved, now, &mut options),
         };
 
-        let draft = self.convert_objects(&sources, &saved, purpose, now, options);
+        let draft = builder.convert_objects(&sources, &saved, purpose, now, options);
         let mut cluster = draft.cluster;
+        cluster.recreations = recreations;
         cluster.assumptions = assumptions;
         if purpose == Purpose::Fit {
             let warnings =
@@ -87,45 +94,66 @@ impl Builder {
         }
 
         // The inventory of existing devices is already built, so only new nodes get the saved slices.
-        self.devices.slices.extend(saved.devices.slices);
+        builder.devices.objects.slices.extend(saved.devices.slices);
         let predictor_input = PredictorInput {
             saved: draft.saved_rows,
             knows_saved_devices: saved.knows_devices,
-            devices: self.devices,
-            types: self.types,
+            devices: builder.devices.objects,
+            types: builder.known_types.types,
             daemon_refusal,
         };
         cluster.with_saved_nodes(&predictor_input.saved, |cluster| {
             cluster.build_offers(purpose, &predictor_input);
         });
 
-        cluster.build_topology(purpose, &self.namespaces);
+        cluster.build_topology(purpose, &builder.namespaces.labels);
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
 
         sources.extend(saved.sources);
-        let status = self.autoscaler_status.as_deref();
         cluster.with_saved_nodes(&predictor_input.saved, |cluster| {
-            cluster.add_group_limits(&sources, &self.autoscaler_pods, status);
+            cluster.add_group_limits(&sources, &builder.autoscalers);
         });
-        if self.reports_empty_groups {
+        if builder.autoscalers.reports_empty_groups {
             let warning = cluster.autoscaler.empty_groups_warning();
             cluster.assumptions.extend(warning);
         }
 
         if purpose == Purpose::Plan {
             cluster.add_device_pools(&predictor_input.devices);
-            cluster.dedicated = self.dedicated.unwrap_or_else(|| dedicated::find(&cluster));
+            cluster.dedicated = builder
+                .nodes
+                .dedicated
+                .unwrap_or_else(|| dedicated::find(&cluster));
         }
 
         cluster.merge_target_shapes();
         (cluster, predictor_input)
     }
+}
+
+impl Builder {
+    /// Builds the cluster model for planning, as of `now`.
+    pub fn finish(self, now: Timestamp, options: Options) -> Cluster {
+        self.finish_for(Purpose::Plan, now, options).0
+    }
+
+    /// Builds the cluster model, and also returns what the prediction of new nodes reads.
+    pub(crate) fn finish_for(
+        self,
+        purpose: Purpose,
+        now: Timestamp,
+        options: Options,
+    ) -> (Cluster, PredictorInput) {
+        let (reviewed, _) = self.review_replacements();
+        reviewed.finish_for(purpose, now, options)
+    }
 
     /// Fills in the omitted options: Karpenter's settings from its pod, and the Kubernetes version from the kubelets.
     fn complete_options(&self, sources: &[NodeSource], options: &mut Options) {
-        self.autoscaler_pods
-            .complete(options, self.node_pools.values());
+        self.autoscalers
+            .pods
+            .complete(options, self.nodes.pools().values());
 
         let newest_kubelet = sources
             .iter()
@@ -142,8 +170,9 @@ impl Builder {
         now: Timestamp,
         options: &mut Options,
     ) -> Vec<Warning> {
-        let gate_warnings = self.infer_feature_gates(&saved.devices, options);
-        let starting_warning = self.complete_starting_nodes(sources, now, options);
+        let gate_warnings = self.devices.infer_feature_gates(&saved.devices, options);
+        let starting_warning =
+            starting::complete_nodes(sources, self.nodes.pools(), &mut self.devices, now, options);
 
         starting_warning.into_iter().chain(gate_warnings).collect()
     }
@@ -157,12 +186,24 @@ impl Builder {
         now: Timestamp,
         options: Options,
     ) -> Draft {
-        let pools = self.take_pools(sources.iter().chain(&saved.sources), &options);
+        let all_sources = || sources.iter().chain(&saved.sources);
+        let pools = self
+            .nodes
+            .take_pools(&mut self.interner.names, all_sources(), &options);
         // The DaemonSets come before the instance types, which only get the provider labels that are already in use.
-        let mut daemons = self.daemons(sources);
-        let (prices, price_info) = self.complete_prices(sources, &pools, purpose);
-        self.register_resources(sources.iter().chain(&saved.sources));
-        self.add_expected_devices(sources);
+        let mut daemons = self.daemon_sets.take_daemons(
+            &mut self.interner,
+            &mut self.admission,
+            &self.pods,
+            sources,
+            &self.coverage,
+        );
+        let (prices, price_info) =
+            self.known_types
+                .complete(&self.interner.names, sources, &pools, purpose);
+        let types = &self.known_types.types;
+        register_resources(&mut self.interner, types, all_sources());
+        starting::add_expected_devices(sources, types, &mut self.devices);
 
         let mut nodes = self.convert_nodes(sources, &pools, now, &options, &prices, purpose);
         let selection = Selection::new(
@@ -173,41 +214,57 @@ impl Builder {
 
         match purpose {
             Purpose::Fit => {
-                self.add_missing_daemon_pods(&daemons, &nodes, &selection);
-                daemons.retain(|daemon| !self.is_invalid_daemon_set(daemon));
+                self.daemon_sets.add_missing_pods(
+                    &mut self.interner,
+                    &mut self.pods,
+                    &daemons,
+                    &nodes,
+                    &selection,
+                );
+                daemons.retain(|daemon| !self.daemon_sets.is_invalid(daemon));
             }
-            Purpose::Plan => self.bind_nominated_pods(&mut nodes),
+            Purpose::Plan => {
+                bind_nominated_pods(&mut self.interner.names, &mut self.pods, &mut nodes);
+            }
         }
-        let TakenPods {
+        let entries = mem::take(&mut self.pods);
+        let ConvertedPods {
             mut pods,
             pod_budgets,
             pods_of_unknown_nodes,
-        } = self.take_pods(&nodes, now);
+        } = convert_pods(&mut self.interner, entries, &self.budgets, &nodes, now);
         for (pod_id, pod) in pods.iter_enumerated() {
             if let Some(node) = pod.node {
                 nodes[node].pods.push(pod_id);
             }
         }
 
-        // `all_volumes` removes the claims from the pods, so `idle_local_volumes` has to read them first.
-        let idle_volumes = self.idle_local_volumes(&pods);
-        let volumes = self.all_volumes(&selection, &nodes, &mut pods);
+        // `resolve_claims` removes the claims from the pods, so `idle_local_volumes` has to read them first.
+        let idle_volumes =
+            dedicated::idle_local_volumes(&self.interner.names, &self.storage, &pods);
+        let volumes = self.storage.resolve_claims(
+            &mut self.interner.names,
+            &self.coverage.read_kinds,
+            &selection,
+            &nodes,
+            &mut pods,
+        );
 
         let first_ids = (nodes.len(), pods.len());
         let mut saved_rows = self.saved_rows(saved, first_ids, &pools, &pod_budgets, now, &options);
-        let capacities = self.all_amounts(sources, |status| &status.capacity);
-        let mut allocatables = self.all_amounts(sources, |status| &status.allocatable);
+        let capacities = all_amounts(&self.interner, sources, |status| &status.capacity);
+        let mut allocatables = all_amounts(&self.interner, sources, |status| &status.allocatable);
 
         let devices_builder = DevicesBuilder {
-            objects: &self.devices,
-            names: &mut self.names,
-            read_kinds: &self.read_kinds,
+            objects: &self.devices.objects,
+            names: &mut self.interner.names,
+            read_kinds: &self.coverage.read_kinds,
             selection: &selection,
-            shapes: &self.shapes,
-            resources: &self.resources,
+            shapes: &self.interner.shapes,
+            resources: &self.interner.resources,
         };
         let mut devices = devices_builder.build(&options, sources, &mut pods, &mut daemons);
-        saved.excuse_missing_slices(&self.source, &mut devices);
+        saved.excuse_missing_slices(&self.coverage, &mut devices);
         for allocatable in allocatables.iter_mut().chain(&mut saved_rows.allocatables) {
             mark_class_backed(allocatable, &devices);
         }
@@ -215,10 +272,10 @@ impl Builder {
         let cluster = Cluster {
             now,
             options,
-            host: Some(self.names.intern(HOSTNAME)),
-            names: mem::take(&mut self.names),
-            resources: mem::take(&mut self.resources),
-            shapes: mem::take(&mut self.shapes),
+            host: Some(self.interner.names.intern(HOSTNAME)),
+            names: mem::take(&mut self.interner.names),
+            resources: mem::take(&mut self.interner.resources),
+            shapes: mem::take(&mut self.interner.shapes),
 
             pools,
             price_info,
@@ -233,24 +290,24 @@ impl Builder {
             pods,
             pods_of_unknown_nodes,
             pod_budgets,
-            recreations: mem::take(&mut self.recreations),
             volumes,
             devices,
 
-            capacity_buffer: self.capacity_buffers.first().cloned(),
+            capacity_buffer: self.autoscalers.capacity_buffers.first().cloned(),
             autoscaler: Autoscaler {
-                priorities: self.group_priorities.take(),
+                priorities: self.autoscalers.group_priorities.take(),
                 ..Autoscaler::default()
             },
             has_inferred_groups: sources.iter().any(|source| source.inferred_group.is_some()),
-            karpenter_failures: mem::take(&mut self.metrics.failures),
-            read_kinds: mem::take(&mut self.read_kinds),
-            source: mem::take(&mut self.source),
-            namespaces: self.namespaces.keys().copied().collect(),
-            ignored_namespaces: self.ignored_namespaces.clone(),
+            karpenter_failures: mem::take(&mut self.known_types.metrics.failures),
+            read_kinds: mem::take(&mut self.coverage.read_kinds),
+            source: mem::take(&mut self.coverage.source),
+            namespaces: self.namespaces.labels.keys().copied().collect(),
+            ignored_namespaces: self.namespaces.ignored.clone(),
             admission_kinds: mem::take(&mut self.admission.needed),
 
             // Later steps set these fields if the command needs them.
+            recreations: Arc::default(),
             assumptions: Vec::new(),
             offers: Offers::default(),
             topology: Topology::default(),
@@ -266,67 +323,35 @@ impl Builder {
         }
     }
 
-    /// Returns the NodePools and the pools of the nodes, sorted by name.
-    fn take_pools<'a>(
-        &mut self,
-        sources: impl Iterator<Item = &'a NodeSource>,
-        options: &Options,
-    ) -> IdVec<PoolId, Pool> {
-        let mut node_pools = mem::take(&mut self.node_pools);
-        let keys: BTreeSet<(String, PoolKind)> = node_pools
-            .keys()
-            .map(|name| (name.clone(), PoolKind::NodePool))
-            .chain(sources.filter_map(|source| source.pool(options)))
-            .collect();
-
-        let mut pools = Vec::with_capacity(keys.len());
-        for (name, kind) in keys {
-            let object = match kind {
-                PoolKind::NodePool => node_pools.remove(&name).map(Box::new),
-                PoolKind::NodeGroup => None,
-            };
-            pools.push(Pool {
-                name: self.names.intern(&name),
-                object,
-                kind,
-            });
-        }
-        pools.into()
-    }
-
-    /// Returns the price of each node, and completes the instance types. A projection reuses its first results.
-    fn complete_prices(
+    /// Converts the nodes, without their pods. `prices` has one entry for each source.
+    fn convert_nodes(
         &mut self,
         sources: &[NodeSource],
         pools: &IdVec<PoolId, Pool>,
+        now: Timestamp,
+        options: &Options,
+        prices: &[NodePrice],
         purpose: Purpose,
-    ) -> (Vec<NodePrice>, PriceInfo) {
-        if let Some(fixed) = self.fixed_prices.take() {
-            return (fixed.node_prices(sources), fixed.info);
-        }
-
-        let prices = self.node_prices(sources);
-        let info = self.complete_types(sources, pools, purpose);
-        (prices, info)
-    }
-
-    /// Assigns an index to every resource of the nodes and instance types.
-    fn register_resources<'a>(&mut self, sources: impl Iterator<Item = &'a NodeSource>) {
-        let mut names: BTreeSet<String> = BTreeSet::new();
-        for instance_type in &self.types {
-            names.extend(instance_type.capacity.keys().cloned());
-            if let Some(allocatable) = &instance_type.allocatable {
-                names.extend(allocatable.keys().cloned());
-            }
-        }
-        for source in sources {
-            names.extend(source.node.status.allocatable.keys().cloned());
-        }
-
-        for name in &names {
-            self.intern_resource(name);
-        }
-        self.intern_resource("pods");
+    ) -> IdVec<NodeId, Node> {
+        let mut converter = NodeConverter {
+            knows_claims: self.coverage.has_read(Kind::NodeClaim),
+            nominations: Nominations::new(
+                &self.interner.names,
+                &self.autoscalers.events,
+                &self.pods,
+                now,
+            ),
+            names: &mut self.interner.names,
+            pools,
+            options,
+            now,
+            purpose,
+        };
+        sources
+            .iter()
+            .zip(prices)
+            .map(|(source, price)| converter.convert(source, *price))
+            .collect()
     }
 
     /// Converts the chosen nodes and their pods, which get IDs from `first_ids` on.
@@ -346,7 +371,7 @@ impl Builder {
             return rows;
         }
 
-        let prices = self.node_prices(sources);
+        let prices = self.known_types.node_prices(sources);
         let nodes = self.convert_nodes(sources, pools, now, options, &prices, Purpose::Fit);
         for (node, source) in nodes.iter().zip(sources) {
             let id = NodeId::from_index(first_node + rows.nodes.len());
@@ -364,10 +389,11 @@ impl Builder {
                 pods: pod_ids,
                 ..node.clone()
             });
-            rows.capacities
-                .push(self.amounts(source, |status| &status.capacity));
-            rows.allocatables
-                .push(self.amounts(source, |status| &status.allocatable));
+
+            let capacity = amounts(&self.interner, source, |status| &status.capacity);
+            let allocatable = amounts(&self.interner, source, |status| &status.allocatable);
+            rows.capacities.push(capacity);
+            rows.allocatables.push(allocatable);
         }
         rows
     }

@@ -13,7 +13,7 @@ use belay_kube_rules::node_group::{NonWorker, OLD_AKS_POOL};
 use belay_objects::{Annotations, AutoscalerGroup, KubernetesVersion, Meta};
 
 use super::Purpose;
-use super::autoscalers::{AutoscalerPod, AutoscalerPods};
+use super::autoscalers::{AutoscalerPod, Autoscalers};
 use super::source::NodeSource;
 use crate::ids::{Id, NodeId, PoolId};
 use crate::model::autoscaler::{Host, Membership, ScaledNode};
@@ -82,13 +82,9 @@ impl Cluster {
     }
 
     /// Fills in the minimum and maximum sizes, and the autoscaler's nodes, groups and flags.
-    pub(super) fn add_group_limits(
-        &mut self,
-        sources: &[NodeSource],
-        pods: &AutoscalerPods,
-        status: Option<&str>,
-    ) {
-        let pod = pods.cluster_autoscaler.as_ref();
+    pub(super) fn add_group_limits(&mut self, sources: &[NodeSource], autoscalers: &Autoscalers) {
+        let pod = autoscalers.pods.cluster_autoscaler.as_ref();
+        let status = autoscalers.status.as_deref();
         let mut groups = status.map(AutoscalerGroup::from_status).unwrap_or_default();
         let status_lists_groups = !groups.is_empty();
         if let Some(pod) = pod {

@@ -1,44 +1,10 @@
-//! Groups the workers of a cluster that has no NodePool and no recognized node group.
+//! Names the groups for the workers of a cluster that has no NodePool and no recognized node group.
 
 use belay_kube_rules::labels::{INSTANCE_TYPE, LEGACY_INSTANCE_TYPE};
 use belay_objects as objects;
-use belay_objects::Options;
-
-use super::source::NodeSource;
-use super::{Builder, node};
-
-impl Builder {
-    /// Assigns each worker to a group for its instance type or size, unless the cluster has pools or `--group-label` is
-    /// set.
-    ///
-    /// In a cluster with pools, a node outside of them was probably added manually for a purpose, so it remains without
-    /// a group. So do all nodes if `--group-label` matches none, because the label is then probably misspelled.
-    pub(super) fn infer_groups(&self, sources: &mut [NodeSource], options: &Options) {
-        if self.has_pools || options.group_label.is_some() {
-            return;
-        }
-        for source in sources
-            .iter_mut()
-            .filter(|source| source.non_worker().is_none())
-        {
-            source.inferred_group = Some(group_name(&source.node));
-        }
-    }
-}
-
-/// Returns whether an object shows that the cluster has NodePools or recognized node groups for its workers.
-pub(super) fn shows_pools(object: &objects::Object) -> bool {
-    match object {
-        objects::Object::NodePool(_) | objects::Object::NodeClaim(_) => true,
-        objects::Object::Node(node) => {
-            node::non_worker(node).is_none() && node.metadata.pool_name().is_some()
-        }
-        _ => false,
-    }
-}
 
 /// Returns the instance type, or a size such as `4cpu-16gi`, or `workers` if the node reports neither.
-fn group_name(node: &objects::Node) -> String {
+pub(super) fn group_name(node: &objects::Node) -> String {
     let instance_type = [INSTANCE_TYPE, LEGACY_INSTANCE_TYPE]
         .into_iter()
         .filter_map(|key| node.metadata.label(key))

@@ -15,29 +15,67 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_kube_rules::labels::{ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, OS, ZONE};
 use belay_objects::sizes::{self, Size};
 use belay_objects::{
-    InstanceType, Node, NodePool, Quantity, ReportedOffering, Requirement, Resources,
+    InstanceType, KarpenterMetrics, Node, NodePool, Quantity, ReportedOffering, Requirement,
+    Resources,
 };
 
-use super::prices::{label_price, offerings};
+use super::prices::{FixedPrices, NodePrice, label_price, node_prices, offerings};
 use super::source::NodeSource;
-use super::{Builder, Purpose, reported_types};
+use super::{Purpose, reported_types};
 use crate::ids::{IdVec, PoolId};
 use crate::model::Pool;
 use crate::model::prices::{self, PriceInfo};
 use crate::model::provider_labels;
+use crate::names::Names;
 use allocatable::Estimator;
 use reported_resources::ReportedResources;
 
 /// Well-known labels that have the same value on all nodes of an instance type.
 const INSTANCE_TYPE_LABELS: [&str; 2] = [ARCHITECTURE, OS];
 
-impl Builder {
+/// The instance types, and the sources of their prices.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KnownTypes {
+    /// The configured list, until [`Self::complete`] completes it.
+    pub(super) types: Vec<InstanceType>,
+    pub(super) metrics: KarpenterMetrics,
+    /// Missing prices are replaced by list prices and estimates.
+    pub(super) estimates_prices: bool,
+    /// Set in a projection, whose instance types are already complete.
+    pub(super) fixed_prices: Option<FixedPrices>,
+}
+
+impl KnownTypes {
+    /// Returns the price of each node, and completes the instance types. A projection reuses its first results.
+    pub(super) fn complete(
+        &mut self,
+        names: &Names,
+        sources: &[NodeSource],
+        pools: &IdVec<PoolId, Pool>,
+        purpose: Purpose,
+    ) -> (Vec<NodePrice>, PriceInfo) {
+        if let Some(fixed) = self.fixed_prices.take() {
+            return (fixed.node_prices(sources), fixed.info);
+        }
+
+        // The prices come first, while the list has only the configured types.
+        let prices = self.node_prices(sources);
+        let info = self.complete_types(names, sources, pools, purpose);
+        (prices, info)
+    }
+
+    /// Returns the hourly price of each node.
+    pub(super) fn node_prices(&self, sources: &[NodeSource]) -> Vec<NodePrice> {
+        node_prices(sources, &self.types, &self.metrics, self.estimates_prices)
+    }
+
     /// Completes the instance types with data from nodes, metrics and type names. Drops the configured types that
     /// [`complete_configured`] rejects.
     ///
     /// Returns what was estimated.
-    pub(super) fn complete_types(
+    fn complete_types(
         &mut self,
+        names: &Names,
         sources: &[NodeSource],
         pools: &IdVec<PoolId, Pool>,
         purpose: Purpose,
@@ -65,7 +103,7 @@ impl Builder {
         } else {
             self.types = self.observed_types(&live, sources);
             let has_metrics = !self.metrics.instance_types.is_empty();
-            if self.pricing.estimates && !has_metrics && !pools.is_empty() {
+            if self.estimates_prices && !has_metrics && !pools.is_empty() {
                 info.listed_types = listed::offer(&mut self.types, sources, &pools);
             }
         }
@@ -81,7 +119,7 @@ impl Builder {
         }
 
         offerings::expand(&mut self.types, sources, &pools);
-        self.complete_labels(&live, &pools, info.has_file);
+        self.complete_labels(names, &live, &pools, info.has_file);
         info
     }
 
@@ -128,6 +166,7 @@ impl Builder {
     /// Removes the provider's other instance type labels, which would slow down every simulation.
     fn complete_labels(
         &mut self,
+        names: &Names,
         live: &[InstanceType],
         pools: &[&NodePool],
         are_types_configured: bool,
@@ -136,7 +175,7 @@ impl Builder {
             .iter()
             .flat_map(|pool| &pool.spec.template.spec.requirements)
             .map(|requirement| &*requirement.key)
-            .chain(self.names.texts())
+            .chain(names.texts())
             .filter(|key| provider_labels::is_instance_type_label(key))
             .collect();
 

@@ -1,6 +1,8 @@
 //! Derives a node's taints, startup state and capacity type from its Node and NodeClaim.
 
-use belay_kube_rules::labels::{AKS_PRIORITY, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
+use belay_kube_rules::labels::{
+    AKS_PRIORITY, HOSTNAME, KARPENTER_INITIALIZED, KARPENTER_REGISTERED,
+};
 use belay_kube_rules::node_group::NonWorker;
 use belay_kube_rules::taints::{
     CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED, NOT_READY, UNREACHABLE, UNSCHEDULABLE,
@@ -11,6 +13,7 @@ use jiff::Timestamp;
 
 use crate::model::Taint;
 use crate::names::Names;
+use crate::new_node::reference_node::is_zonal;
 
 /// Taints that a node only has during startup (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
 const EPHEMERAL_TAINTS: [&str; 4] = [
@@ -110,4 +113,14 @@ pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
         .iter()
         .any(|(key, value)| meta.label(key) == Some(value));
     Some(if is_spot { "spot" } else { "on-demand" })
+}
+
+/// Changes a node's name, and the labels that identify the node, such as `topology.topolvm.io/node`.
+pub(super) fn rename(node: &mut objects::Node, name: &str) {
+    let previous = std::mem::replace(&mut node.metadata.name, name.to_owned());
+    for (key, value) in &mut node.metadata.labels {
+        if key == HOSTNAME || (*value == previous && !is_zonal(key)) {
+            name.clone_into(value);
+        }
+    }
 }

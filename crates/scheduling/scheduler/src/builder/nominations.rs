@@ -3,43 +3,48 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use belay_objects::Event;
 use jiff::Timestamp;
 
+use super::pods::Pods;
+use super::qualified_name;
 use super::source::NodeSource;
-use super::{Builder, qualified_name};
 use crate::ids::{IdVec, NodeId};
 use crate::model::{NOMINATION_WINDOW, Node};
+use crate::names::Names;
 
-impl Builder {
-    /// Treats each pending pod with `status.nominatedNodeName` as bound to that node, and marks the node as nominated.
-    /// Ignores a nomination for a node that is unknown or being deleted.
-    ///
-    /// kube-scheduler reserves the pod's capacity there against pods of equal or lower priority
-    /// (`framework/runtime/framework.go`, `RunFilterPluginsWithNominatedPods`). If the pod is already in its binding
-    /// cycle, a new taint does not stop the binding (`pkg/scheduler/schedule_one.go`).
-    pub(super) fn bind_nominated_pods(&mut self, nodes: &mut IdVec<NodeId, Node>) {
-        for pod in &mut self.pods {
-            let is_pending = !pod.is_gone && !pod.eviction.is_terminating && !pod.node.is_some();
-            if !is_pending || !pod.nominated_node.is_some() {
-                continue;
-            }
-            let Some(node) = nodes
-                .iter_mut()
-                .find(|node| node.name == pod.nominated_node && !node.is_deleting)
-            else {
-                continue;
-            };
+/// Treats each pending pod with `status.nominatedNodeName` as bound to that node, and marks the node as nominated.
+/// Ignores a nomination for a node that is unknown or being deleted.
+///
+/// kube-scheduler reserves the pod's capacity there against pods of equal or lower priority
+/// (`framework/runtime/framework.go`, `RunFilterPluginsWithNominatedPods`). If the pod is already in its binding
+/// cycle, a new taint does not stop the binding (`pkg/scheduler/schedule_one.go`).
+pub(super) fn bind_nominated_pods(
+    names: &mut Names,
+    pods: &mut Pods,
+    nodes: &mut IdVec<NodeId, Node>,
+) {
+    for pod in pods.iter_mut() {
+        let is_pending = !pod.is_gone && !pod.eviction.is_terminating && !pod.node.is_some();
+        if !is_pending || !pod.nominated_node.is_some() {
+            continue;
+        }
+        let Some(node) = nodes
+            .iter_mut()
+            .find(|node| node.name == pod.nominated_node && !node.is_deleting)
+        else {
+            continue;
+        };
 
-            Arc::make_mut(pod).node = node.name;
+        Arc::make_mut(pod).node = node.name;
 
-            // Report the alphabetically first pod, so that the result does not depend on the order of the pods.
-            let name = qualified_name(&self.names, pod.namespace, pod.name);
-            let is_first = node
-                .nominated_for
-                .is_none_or(|other| self.names.text(other) > name.as_str());
-            if is_first {
-                node.nominated_for = Some(self.names.intern(&name));
-            }
+        // Report the alphabetically first pod, so that the result does not depend on the order of the pods.
+        let name = qualified_name(names, pod.namespace, pod.name);
+        let is_first = node
+            .nominated_for
+            .is_none_or(|other| names.text(other) > name.as_str());
+        if is_first {
+            node.nominated_for = Some(names.intern(&name));
         }
     }
 }
@@ -48,19 +53,15 @@ impl Builder {
 pub(super) struct Nominations(HashMap<String, String>);
 
 impl Nominations {
-    pub(super) fn new(builder: &Builder, now: Timestamp) -> Self {
+    pub(super) fn new(names: &Names, events: &[Event], pods: &Pods, now: Timestamp) -> Self {
         let mut nominations = Vec::new();
-        for event in builder
-            .events
-            .iter()
-            .filter(|event| event.reason == "Nominated")
-        {
+        for event in events.iter().filter(|event| event.reason == "Nominated") {
             let pod = &event.involved_object;
             // An Event that arrives while the cluster is being read can be newer than `now`.
             let is_recent = event
                 .last_timestamp
                 .is_some_and(|timestamp| now.duration_since(timestamp).abs() < NOMINATION_WINDOW);
-            if !is_recent || !builder.is_unbound(&pod.namespace, &pod.name) {
+            if !is_recent || !pods.is_unbound(names, &pod.namespace, &pod.name) {
                 continue;
             }
 

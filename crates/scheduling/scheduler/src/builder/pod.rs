@@ -4,14 +4,21 @@ use belay_kube_rules::annotations::{DELETION_COST, DISRUPTION_COST};
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_kube_rules::eviction::{Controller, PodState};
 use belay_objects as objects;
+use belay_objects::{Expression, NodeTerm, PodSpec};
 use jiff::Timestamp;
 
 use super::autoscalers::drain_facts;
+use super::interner::Interner;
+use super::requests;
 use crate::ids::NodeId;
 use crate::model::FitTarget;
 use crate::model::autoscaler::DrainFacts;
 use crate::model::claims::ClaimName;
-use crate::names::{Name, Names};
+use crate::model::shape::Shape;
+use crate::names::Name;
+
+/// The only node field that `matchFields` supports.
+const NODE_NAME: &str = "metadata.name";
 
 /// The fields of a pod that the builder stores until all objects are read. Most become the field of the same name in
 /// [`crate::model::Pod`], which describes them. An unset name is [`Name::NONE`].
@@ -83,10 +90,20 @@ impl PodEntry {
 
     /// Creates an entry. Returns `None` for a finished pod, unless it is a terminating pod of a StatefulSet, whose
     /// replacement needs a node.
-    pub(super) fn new(names: &mut Names, pod: &objects::Pod, shape: u32) -> Option<Self> {
+    pub(super) fn new(interner: &mut Interner, pod: &objects::Pod) -> Option<Self> {
         let meta = &pod.metadata;
         let spec = &pod.spec;
         let status = &pod.status;
+
+        let requests = interner.intern_requests(&requests::for_pod(pod));
+        let shape = Shape::new(
+            &mut interner.names,
+            &meta.namespace,
+            &meta.labels,
+            spec,
+            requests,
+        );
+        let shape = interner.intern_shape(shape);
 
         let eviction = pod.eviction_state();
         if eviction.phase.is_finished() && !eviction.needs_another_node() {
@@ -106,6 +123,7 @@ impl PodEntry {
         let needs_no_new_node =
             eviction.controller.belongs_to_node() || !status.nominated_node_name.is_empty();
 
+        let names = &mut interner.names;
         let mut intern = |text: &str| names.intern_nonempty(text);
         Some(Self {
             namespace: intern(&meta.namespace),
@@ -146,6 +164,17 @@ impl PodEntry {
         })
     }
 
+    /// Returns the pod as its controller would create it again: without a UID, a node and generated ResourceClaims.
+    pub(super) fn recreated(&self) -> Self {
+        let claim = |claim: &ClaimName| claim.for_replacement_pod().unwrap_or(*claim);
+        Self {
+            uid: Name::NONE,
+            node: Name::NONE,
+            claim_names: self.claim_names.iter().map(claim).collect(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn is_daemon(&self) -> bool {
         self.eviction.controller == Controller::DaemonSet
     }
@@ -154,7 +183,7 @@ impl PodEntry {
 /// Returns the names of a pod's PersistentVolumeClaims.
 pub(super) fn volume_claim_names(
     meta: &objects::Meta,
-    spec: &objects::PodSpec,
+    spec: &PodSpec,
 ) -> impl Iterator<Item = String> {
     spec.volumes
         .iter()
@@ -173,4 +202,37 @@ fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
         + f64::from(annotated_cost) / f64::from(1 << 27)
         + f64::from(priority) / f64::from(1 << 25);
     cost.clamp(-10.0, 10.0)
+}
+
+/// Replaces `spec.nodeName` with a required node affinity for that node.
+pub(super) fn pin_to_node_name(spec: &mut PodSpec) {
+    if spec.node_name.is_empty() {
+        return;
+    }
+
+    let name_requirement = Expression {
+        key: NODE_NAME.to_owned(),
+        operator: "In".to_owned(),
+        values: vec![std::mem::take(&mut spec.node_name)],
+    };
+    let affinity = &mut spec.affinity.node_affinity;
+    match &mut affinity.required {
+        Some(required) => {
+            // An empty term matches no node. Adding the requirement would make it match this one.
+            for term in &mut required.node_selector_terms {
+                if *term != NodeTerm::default() {
+                    term.match_fields.push(name_requirement.clone());
+                }
+            }
+        }
+        None => {
+            let term = NodeTerm {
+                match_fields: vec![name_requirement],
+                ..NodeTerm::default()
+            };
+            affinity.required = Some(objects::NodeSelector {
+                node_selector_terms: vec![term],
+            });
+        }
+    }
 }

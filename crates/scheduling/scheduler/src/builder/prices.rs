@@ -4,14 +4,14 @@ pub(super) mod offerings;
 
 use std::collections::HashMap;
 
-use crate::model::PriceSource;
 use belay_kube_rules::labels::CAPACITY_TYPE;
 use belay_objects::sizes::Size;
-use belay_objects::{InstanceType, Meta, Resources};
+use belay_objects::{InstanceType, KarpenterMetrics, Meta, Resources};
 
+use super::node;
 use super::source::NodeSource;
-use super::{Builder, node};
-use crate::model::prices::{self, Location, ON_DEMAND, SPOT, SPOT_SHARE, list};
+use crate::model::prices::{self, Location, ON_DEMAND, PriceInfo, SPOT, SPOT_SHARE, list};
+use crate::model::{Cluster, Node, PriceSource};
 
 /// The label for a node's hourly price, used by Karpenter's kwok provider and eks-node-viewer.
 const PRICE: &str = "eks-node-viewer/instance-price";
@@ -32,11 +32,40 @@ pub(super) type NodePrice = Option<(f64, PriceSource)>;
 /// The instance types of the price file, by name.
 type ConfiguredTypes<'a> = HashMap<&'a str, Vec<&'a InstanceType>>;
 
-/// The builder's settings for prices.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Pricing {
-    /// Missing prices are replaced by list prices and estimates.
-    pub(super) estimates: bool,
+/// The prices of the input. Later models reuse them, because what is inferred from nodes would change with the nodes.
+#[derive(Clone, Debug)]
+pub(super) struct FixedPrices {
+    by_node: HashMap<String, (f64, PriceSource)>,
+    pub(super) info: PriceInfo,
+}
+
+impl FixedPrices {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        let mut by_node = HashMap::new();
+        for node in &cluster.nodes {
+            if let Some(price) = node.price.zip(node.price_source) {
+                by_node.insert(cluster.text(node.name).to_owned(), price);
+            }
+        }
+
+        Self {
+            by_node,
+            info: cluster.price_info.clone(),
+        }
+    }
+
+    /// Records the price of a launched node. It has the same source as the price of the `replaced` node.
+    pub(super) fn add_node(&mut self, name: &str, price: f64, replaced: &Node) {
+        let source = replaced.price_source.unwrap_or(PriceSource::Estimate);
+        self.by_node.insert(name.to_owned(), (price, source));
+    }
+
+    pub(super) fn node_prices(&self, sources: &[NodeSource]) -> Vec<NodePrice> {
+        sources
+            .iter()
+            .map(|source| self.by_node.get(&source.node.metadata.name).copied())
+            .collect()
+    }
 }
 
 /// The labels that determine a node's price.
@@ -78,6 +107,15 @@ impl<'a> PriceKey<'a> {
         })
     }
 
+    /// Returns the node's price from Karpenter's metrics.
+    fn reported_price(&self, metrics: &KarpenterMetrics) -> Option<f64> {
+        let instance_type = self.instance_type?;
+        let zone = self.location.zone?;
+        let reported = metrics.instance_types.get(instance_type)?;
+        let in_zone = reported.offerings.get(zone)?;
+        in_zone.get(self.capacity_type)?.price
+    }
+
     /// Converts an on-demand price to the node's capacity type.
     fn discounted(&self, on_demand: f64) -> f64 {
         round(if self.capacity_type == SPOT {
@@ -88,68 +126,62 @@ impl<'a> PriceKey<'a> {
     }
 }
 
-impl Builder {
-    /// Gives every node a price, by falling back to list prices and then to estimates, and offers more instance types.
-    pub fn estimate_missing_prices(&mut self) {
-        self.pricing.estimates = true;
+/// Returns the hourly price of each node. With `estimates`, missing prices are replaced by list prices and estimates.
+pub(super) fn node_prices(
+    sources: &[NodeSource],
+    types: &[InstanceType],
+    metrics: &KarpenterMetrics,
+    estimates: bool,
+) -> Vec<NodePrice> {
+    let mut configured = ConfiguredTypes::new();
+    for instance_type in types {
+        configured
+            .entry(&instance_type.name)
+            .or_default()
+            .push(instance_type);
     }
 
-    /// Returns the hourly price of each node. Call this before `complete_types`.
-    pub(super) fn node_prices(&self, sources: &[NodeSource]) -> Vec<NodePrice> {
-        let mut configured = ConfiguredTypes::new();
-        for instance_type in &self.types {
-            configured
-                .entry(&instance_type.name)
-                .or_default()
-                .push(instance_type);
-        }
+    let mut prices: Vec<NodePrice> = sources
+        .iter()
+        .map(|source| node_price(source, &configured, metrics, estimates))
+        .collect();
+    if estimates {
+        estimate_remaining(sources, &mut prices);
+    }
+    prices
+}
 
-        let mut prices: Vec<NodePrice> = sources
-            .iter()
-            .map(|source| self.node_price(source, &configured))
-            .collect();
-        if self.pricing.estimates {
-            estimate_remaining(sources, &mut prices);
-        }
-        prices
+/// Returns a node's price from the first source that has one. Unless estimates are enabled, a price file excludes
+/// all other sources.
+fn node_price(
+    source: &NodeSource,
+    configured: &ConfiguredTypes<'_>,
+    metrics: &KarpenterMetrics,
+    estimates: bool,
+) -> NodePrice {
+    let key = PriceKey::new(source);
+    if let Some(price) = key.configured_price(configured, key.capacity_type) {
+        return Some((price, PriceSource::File));
+    }
+    if !configured.is_empty() && !estimates {
+        return None;
     }
 
-    /// Returns a node's price from the first source that has one. Unless estimates are enabled, a price file excludes
-    /// all other sources.
-    fn node_price(&self, source: &NodeSource, configured: &ConfiguredTypes<'_>) -> NodePrice {
-        let key = PriceKey::new(source);
-        if let Some(price) = key.configured_price(configured, key.capacity_type) {
-            return Some((price, PriceSource::File));
-        }
-        if !configured.is_empty() && !self.pricing.estimates {
-            return None;
-        }
-
-        if let Some(price) = self.reported_price(&key) {
-            return Some((price, PriceSource::KarpenterMetrics));
-        }
-        if let Some(price) = label_price(&source.node.metadata) {
-            return Some((price, PriceSource::NodeLabel));
-        }
-        if !self.pricing.estimates {
-            return None;
-        }
-
-        if let Some(on_demand) = key.configured_price(configured, ON_DEMAND) {
-            return Some((key.discounted(on_demand), PriceSource::Estimate));
-        }
-        let on_demand = key.list_price()?;
-        Some((key.discounted(on_demand), PriceSource::ListPrice))
+    if let Some(price) = key.reported_price(metrics) {
+        return Some((price, PriceSource::KarpenterMetrics));
+    }
+    if let Some(price) = label_price(&source.node.metadata) {
+        return Some((price, PriceSource::NodeLabel));
+    }
+    if !estimates {
+        return None;
     }
 
-    /// Returns a node's price from Karpenter's metrics.
-    fn reported_price(&self, key: &PriceKey<'_>) -> Option<f64> {
-        let instance_type = key.instance_type?;
-        let zone = key.location.zone?;
-        let reported = self.metrics.instance_types.get(instance_type)?;
-        let in_zone = reported.offerings.get(zone)?;
-        in_zone.get(key.capacity_type)?.price
+    if let Some(on_demand) = key.configured_price(configured, ON_DEMAND) {
+        return Some((key.discounted(on_demand), PriceSource::Estimate));
     }
+    let on_demand = key.list_price()?;
+    Some((key.discounted(on_demand), PriceSource::ListPrice))
 }
 
 /// Returns the node's hourly price from its label.

@@ -1,56 +1,22 @@
 //! Projects a cluster into the future: removes nodes, launches nodes and moves pods, and then builds the model again.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use crate::model::PriceSource;
-use belay_kube_rules::PodPhase;
 use belay_kube_rules::eviction::{Controller, PodState};
 use belay_kube_rules::labels::{HOSTNAME, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_objects as objects;
-use belay_objects::{Meta, NodeClaim, Options, Quantity, Resources};
+use belay_objects::{Meta, Options, Quantity, Resources};
 use jiff::Timestamp;
 
 use super::node::true_condition;
 use super::pod::PodEntry;
-use super::prices::NodePrice;
-use super::source::NodeSource;
-use super::{Builder, Purpose, dependent_labels};
+use super::prices::FixedPrices;
+use super::{Builder, Purpose, ReviewedBuilder, dependent_labels};
 use crate::ids::{NodeId, PodId, PoolId};
 use crate::model::Cluster;
 use crate::model::daemons::Daemon;
-use crate::model::prices::PriceInfo;
 use crate::names::Name;
-
-/// The prices of the input. Later models reuse them, because what is inferred from nodes would change with the nodes.
-#[derive(Clone, Debug)]
-pub(super) struct FixedPrices {
-    by_node: HashMap<String, (f64, PriceSource)>,
-    pub(super) info: PriceInfo,
-}
-
-impl FixedPrices {
-    fn new(cluster: &Cluster) -> Self {
-        let mut by_node = HashMap::new();
-        for node in &cluster.nodes {
-            if let Some(price) = node.price.zip(node.price_source) {
-                by_node.insert(cluster.text(node.name).to_owned(), price);
-            }
-        }
-
-        Self {
-            by_node,
-            info: cluster.price_info.clone(),
-        }
-    }
-
-    pub(super) fn node_prices(&self, sources: &[NodeSource]) -> Vec<NodePrice> {
-        sources
-            .iter()
-            .map(|source| self.by_node.get(&source.node.metadata.name).copied())
-            .collect()
-    }
-}
 
 /// A node to launch, with one value for each label.
 #[derive(Debug)]
@@ -78,23 +44,24 @@ pub struct Changes {
 /// A cluster's objects after the changes so far.
 #[derive(Clone, Debug)]
 pub struct Projection {
-    builder: Builder,
+    reviewed: ReviewedBuilder,
     /// Nodes that received pods with devices. The allocations are not recorded, so their free devices are unknown.
     with_unknown_devices: HashSet<Name>,
 }
 
 impl Projection {
     /// Returns the projection and the model of the unchanged cluster.
-    pub fn new(mut builder: Builder, now: Timestamp, options: Options) -> (Self, Cluster) {
-        builder.review_replacements();
-        let (cluster, input) = builder.clone().finish_for(Purpose::Plan, now, options);
+    pub fn new(builder: Builder, now: Timestamp, options: Options) -> (Self, Cluster) {
+        let (mut reviewed, _) = builder.review_replacements();
+        let (cluster, input) = reviewed.clone().finish_for(Purpose::Plan, now, options);
 
-        builder.fixed_prices = Some(FixedPrices::new(&cluster));
-        builder.types = input.types;
-        builder.dedicated = Some(cluster.dedicated.clone());
+        let builder = &mut reviewed.builder;
+        builder.known_types.fixed_prices = Some(FixedPrices::new(&cluster));
+        builder.known_types.types = input.types;
+        builder.nodes.dedicated = Some(cluster.dedicated.clone());
 
         let projection = Self {
-            builder,
+            reviewed,
             with_unknown_devices: HashSet::new(),
         };
         (projection, cluster)
@@ -126,40 +93,28 @@ impl Projection {
     /// Updates the builder's nodes and pods, so that the next model has the changes. `cluster` must be the most recent
     /// model.
     fn record(&mut self, cluster: &Cluster, changes: &Changes) {
-        let builder = &mut self.builder;
         // The changes refer to names, resources and DaemonSet shapes that were interned while the model was built.
-        builder.names.clone_from(&cluster.names);
-        builder.resources.clone_from(&cluster.resources);
-        for shape in &cluster.shapes[builder.shapes.len()..] {
-            builder
-                .shape_indexes
-                .insert(Arc::clone(shape), builder.shapes.len() as u32);
-            builder.shapes.push(Arc::clone(shape));
-        }
+        self.reviewed.builder.interner.update_from(cluster);
 
         for launch in &changes.launched {
-            builder.launch(cluster, launch);
+            self.reviewed.launch(cluster, launch);
         }
 
+        let builder = &mut self.reviewed.builder;
         for (pod, to) in &changes.moved {
             let pod = &cluster.pods[*pod];
-            let to = builder.names.intern(to);
-            if let Some(index) = builder.pod_indexes.get(&(pod.namespace, pod.name)) {
-                let entry = Arc::make_mut(&mut builder.pods[*index]);
-                entry.node = to;
-                entry.eviction.is_terminating = false;
-                entry.eviction.phase = PodPhase::Running;
-            }
+            let to = builder.interner.names.intern(to);
+            builder.pods.move_to((pod.namespace, pod.name), to);
             if pod.devices.is_some() {
                 self.with_unknown_devices.insert(to);
             }
         }
 
-        builder.remove_nodes(cluster, &changes.removed);
+        self.reviewed.remove_nodes(cluster, &changes.removed);
     }
 
     fn into_model(self, now: Timestamp, options: Options) -> Cluster {
-        let mut next = self.builder.finish(now, options);
+        let (mut next, _) = self.reviewed.finish_for(Purpose::Plan, now, options);
         for (id, node) in next.nodes.iter_enumerated() {
             if self.with_unknown_devices.contains(&node.name) {
                 next.devices.unknown.insert(id);
@@ -169,61 +124,45 @@ impl Projection {
     }
 }
 
-impl Builder {
-    /// Removes nodes with their NodeClaims and their remaining pods.
-    fn remove_nodes(&mut self, cluster: &Cluster, nodes: &[NodeId]) {
-        let mut provider_ids = HashSet::new();
-        for node in nodes {
-            if let Some(removed) = self.nodes.remove(cluster.node_name(*node)) {
-                provider_ids.insert(removed.spec.provider_id);
-            }
-        }
-        self.node_claims
-            .retain(|_, claim| !provider_ids.contains(&claim.status.provider_id));
-
-        let names: HashSet<Name> = nodes.iter().map(|node| cluster.nodes[*node].name).collect();
-        for pod in self.pods.iter_mut().filter(|pod| names.contains(&pod.node)) {
-            Arc::make_mut(pod).is_gone = true;
-        }
-    }
-
+impl ReviewedBuilder {
     /// Adds an initialized Karpenter node with its NodeClaim and its DaemonSet pods.
     fn launch(&mut self, cluster: &Cluster, launch: &Launch) {
+        let builder = &mut self.builder;
         let name = &launch.name;
-        let node = launched_node(cluster, launch);
-        let mut claim = NodeClaim {
-            metadata: node.metadata.clone(),
-            ..NodeClaim::default()
-        };
-        claim.status.provider_id.clone_from(name);
-        self.nodes.insert(name.clone(), node);
-        self.node_claims.insert(name.clone(), claim);
-
-        self.storage
+        builder.nodes.add_with_claim(launched_node(cluster, launch));
+        builder
+            .storage
             .copy_csi_node(cluster.node_name(launch.replaces), name);
-        if let Some(prices) = &mut self.fixed_prices {
-            let source = cluster.nodes[launch.replaces]
-                .price_source
-                .unwrap_or(PriceSource::Estimate);
-            prices.by_node.insert(name.clone(), (launch.price, source));
+        if let Some(prices) = &mut builder.known_types.fixed_prices {
+            prices.add_node(name, launch.price, &cluster.nodes[launch.replaces]);
         }
 
-        let node = self.names.intern(name);
+        let names = &mut builder.interner.names;
+        let node = names.intern(name);
         for daemon in &launch.daemons {
-            let pod = self
-                .names
-                .intern(&format!("{}-{name}", cluster.text(daemon.name)));
+            let pod = names.intern(&format!("{}-{name}", cluster.text(daemon.name)));
             let entry =
                 PodEntry::pending(daemon.namespace, pod, daemon.shape, Controller::DaemonSet);
-            self.pods.push(Arc::new(PodEntry {
+            builder.pods.push(PodEntry {
                 node,
                 owner: daemon.name,
                 workload: daemon.name,
                 priority: daemon.priority,
                 eviction: PodState::running(Controller::DaemonSet),
                 ..entry
-            }));
+            });
         }
+    }
+
+    /// Removes nodes with their NodeClaims and their remaining pods.
+    fn remove_nodes(&mut self, cluster: &Cluster, nodes: &[NodeId]) {
+        let builder = &mut self.builder;
+        builder
+            .nodes
+            .remove(nodes.iter().map(|node| cluster.node_name(*node)));
+
+        let names: HashSet<Name> = nodes.iter().map(|node| cluster.nodes[*node].name).collect();
+        builder.pods.remove_from_nodes(&names);
     }
 }
 

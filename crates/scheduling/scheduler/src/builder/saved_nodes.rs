@@ -4,16 +4,16 @@ mod files;
 mod notices;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use belay_kube_rules::labels::INSTANCE_TYPE;
 use belay_messages::Warning;
 use belay_objects::{
-    AutoscalerGroup, InputSource, Kind, Meta, Node, Options, Pod, ResourceSlice, ResourceSliceSpec,
+    AutoscalerGroup, Kind, Meta, Node, Options, Pod, ResourceSlice, ResourceSliceSpec,
 };
 
-use super::Builder;
-use super::drain::rename;
+use super::coverage::Coverage;
+use super::interner::Interner;
+use super::node::rename;
 use super::pod::PodEntry;
 use super::source::NodeSource;
 use crate::model::Cluster;
@@ -88,6 +88,47 @@ pub(super) struct ChosenNodes {
 }
 
 impl ChosenNodes {
+    /// Adds a node under its new name, with its slices and its share of the `pods`.
+    fn add<'a>(
+        &mut self,
+        interner: &mut Interner,
+        saved: &SavedNode,
+        slices: &[ResourceSliceSpec],
+        pods: impl Iterator<Item = &'a Pod>,
+    ) {
+        let old_name = &saved.node.metadata.name;
+        let name = saved.display_name();
+
+        let mut node = saved.node.clone();
+        rename(&mut node, &name);
+        self.sources.push(NodeSource::from_node(node));
+
+        for (index, mut spec) in with_slice_counts(slices).into_iter().enumerate() {
+            spec.node_name.clone_from(&name);
+            spec.pool.name = if spec.pool.name.contains(old_name) {
+                spec.pool.name.replacen(old_name, &name, 1)
+            } else {
+                format!("{name}/{}", spec.pool.name)
+            };
+            let metadata = Meta {
+                name: format!("{index:04} of {name}"),
+                ..Meta::default()
+            };
+            let slices = &mut self.devices.slices;
+            slices.insert(metadata.name.clone(), ResourceSlice { metadata, spec });
+        }
+
+        for pod in pods.filter(|pod| pod.spec.node_name == *old_name) {
+            let mut pod = pod.clone();
+            pod.spec.node_name.clone_from(&name);
+            // The name of a static pod ends with that of its node.
+            if let Some(stem) = pod.metadata.name.strip_suffix(&format!("-{old_name}")) {
+                pod.metadata.name = format!("{stem}-{name}");
+            }
+            self.pods.extend(PodEntry::new(interner, &pod));
+        }
+    }
+
     /// Returns the warnings that state how the nodes are used. The saved nodes must be among the nodes of `cluster`.
     pub(super) fn warnings(&self, cluster: &Cluster) -> Vec<Warning> {
         cluster
@@ -105,28 +146,17 @@ impl ChosenNodes {
 
     /// Stops treating ResourceSlices as unread if a chosen node has some, unless listing them failed. A complete dump
     /// has no ResourceSlices while the groups with devices are empty.
-    pub(super) fn excuse_missing_slices(&self, input: &InputSource, devices: &mut Devices) {
-        if !self.devices.slices.is_empty() && input.list_error(Kind::ResourceSlice).is_none() {
+    pub(super) fn excuse_missing_slices(&self, coverage: &Coverage, devices: &mut Devices) {
+        if !self.devices.slices.is_empty() && !coverage.has_failed_to_list(Kind::ResourceSlice) {
             devices.unread.retain(|kind| *kind != Kind::ResourceSlice);
         }
     }
 }
 
-impl Builder {
-    /// Sets the nodes that describe groups without a usable node. Do not call it for a plan.
-    pub fn set_saved_nodes(&mut self, nodes: Arc<SavedNodes>) {
-        self.saved_nodes = nodes;
-    }
-
-    /// Adds a warning that lists the autoscaler's empty groups which no saved node describes.
-    pub fn report_empty_groups(&mut self) {
-        self.reports_empty_groups = true;
-    }
-
+impl SavedNodes {
     /// Returns a saved node of a pool, preferably in one of the `zones`.
-    pub(super) fn saved_node_of(&self, pool: &str, zones: &[String]) -> Option<&Node> {
-        self.saved_nodes
-            .nodes
+    pub(super) fn node_of(&self, pool: &str, zones: &[String]) -> Option<&Node> {
+        self.nodes
             .values()
             .filter(|saved| saved.pool == pool)
             .map(|saved| &saved.node)
@@ -138,22 +168,25 @@ impl Builder {
 
     /// Chooses a saved node for each zone of each group that none of the `live` nodes describes. If the autoscaler's
     /// status lists groups, the saved nodes of other groups are ignored with a warning.
-    pub(super) fn choose_saved_nodes(
-        &mut self,
+    pub(super) fn choose(
+        &self,
+        interner: &mut Interner,
         live: &[NodeSource],
+        autoscaler_status: Option<&str>,
+        coverage: &Coverage,
         options: &Options,
     ) -> ChosenNodes {
-        let files = Arc::clone(&self.saved_nodes);
-        if files.is_empty() {
+        if self.is_empty() {
             return ChosenNodes::default();
         }
 
-        let status = self.autoscaler_status.as_deref();
-        let listed = status.map(AutoscalerGroup::from_status).unwrap_or_default();
+        let listed = autoscaler_status
+            .map(AutoscalerGroup::from_status)
+            .unwrap_or_default();
         let live = LiveNode::all(live, &listed, options);
-        let candidates = Candidates::new(&files, &live, &listed);
+        let candidates = Candidates::new(self, &live, &listed);
 
-        let published = PublishedDevices::new(&files.devices);
+        let published = PublishedDevices::new(&self.devices);
         let mut chosen = ChosenNodes {
             knows_devices: true,
             ..ChosenNodes::default()
@@ -168,7 +201,7 @@ impl Builder {
             if slices.is_empty() && !saved.has_file_slices {
                 chosen.knows_devices = false;
             }
-            self.copy_saved_node(saved, &slices, files.pods.values(), &mut chosen);
+            chosen.add(interner, saved, &slices, self.pods.values());
             by_pool.entry(&saved.pool).or_default().push(saved);
         }
 
@@ -181,9 +214,9 @@ impl Builder {
                 continue;
             }
 
-            let has_daemon_sets = self.read_kinds.contains(&Kind::DaemonSet);
+            let has_daemon_sets = coverage.has_read(Kind::DaemonSet);
             for saved in nodes {
-                let warning = notices::template(&files, &published, saved, has_daemon_sets);
+                let warning = notices::template(self, &published, saved, has_daemon_sets);
                 chosen
                     .reference_warnings
                     .insert(saved.display_name(), warning);
@@ -199,49 +232,7 @@ impl Builder {
             chosen.other_warnings.push(notices::no_status());
         }
 
-        self.has_pools = self.has_pools || !by_pool.is_empty();
         chosen
-    }
-
-    /// Adds a node to `chosen` under its new name, with its slices and its share of the `pods`.
-    fn copy_saved_node<'a>(
-        &mut self,
-        saved: &SavedNode,
-        slices: &[ResourceSliceSpec],
-        pods: impl Iterator<Item = &'a Pod>,
-        chosen: &mut ChosenNodes,
-    ) {
-        let old_name = &saved.node.metadata.name;
-        let name = saved.display_name();
-
-        let mut node = saved.node.clone();
-        rename(&mut node, &name);
-        chosen.sources.push(NodeSource::from_node(node));
-
-        for (index, mut spec) in with_slice_counts(slices).into_iter().enumerate() {
-            spec.node_name.clone_from(&name);
-            spec.pool.name = if spec.pool.name.contains(old_name) {
-                spec.pool.name.replacen(old_name, &name, 1)
-            } else {
-                format!("{name}/{}", spec.pool.name)
-            };
-            let metadata = Meta {
-                name: format!("{index:04} of {name}"),
-                ..Meta::default()
-            };
-            let slices = &mut chosen.devices.slices;
-            slices.insert(metadata.name.clone(), ResourceSlice { metadata, spec });
-        }
-
-        for pod in pods.filter(|pod| pod.spec.node_name == *old_name) {
-            let mut pod = pod.clone();
-            pod.spec.node_name.clone_from(&name);
-            // The name of a static pod ends with that of its node.
-            if let Some(stem) = pod.metadata.name.strip_suffix(&format!("-{old_name}")) {
-                pod.metadata.name = format!("{stem}-{name}");
-            }
-            chosen.pods.extend(self.pod_entry(&pod));
-        }
     }
 }
 

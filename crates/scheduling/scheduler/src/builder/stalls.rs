@@ -6,9 +6,15 @@ use belay_kube_rules::node_pool;
 use belay_objects::{Condition, NodeClaim};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Builder, qualified_name};
+use super::autoscalers::AutoscalerPods;
+use super::coverage::Coverage;
+use super::nodes::Nodes;
+use super::pods::Pods;
+use super::qualified_name;
+use super::volumes::Storage;
 use crate::model::PoolKind;
 use crate::model::health::utc;
+use crate::names::Names;
 
 /// A node normally registers, and a volume is normally created, well within this time.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
@@ -31,73 +37,86 @@ pub(crate) struct Stalls {
     pub(crate) karpenter_reads_claims: bool,
 }
 
-impl Builder {
-    /// Call this after [`Self::add_fit_targets`].
-    pub(crate) fn stalls(&self, now: Timestamp) -> Stalls {
+impl Stalls {
+    pub(super) fn new(
+        names: &Names,
+        pods: &Pods,
+        nodes: &Nodes,
+        storage: &Storage,
+        autoscalers: &AutoscalerPods,
+        coverage: &Coverage,
+        now: Timestamp,
+    ) -> Self {
         let overdue = now.checked_sub(PATIENCE).unwrap_or(now);
-        Stalls {
-            volumes: self.failing_volumes(overdue),
-            node_pools: self.failing_pools(overdue),
-            node_claims: self.failing_node_claims(overdue),
-            autoscalers: self.autoscaler_pods.unready(),
-            karpenter_reads_claims: self.autoscaler_pods.karpenter_reads_claims(),
+        Self {
+            volumes: failing_volumes(names, pods, storage, coverage, overdue),
+            node_pools: failing_pools(nodes, overdue),
+            node_claims: failing_node_claims(nodes, overdue),
+            autoscalers: autoscalers.unready(),
+            karpenter_reads_claims: autoscalers.karpenter_reads_claims(),
         }
     }
+}
 
-    /// Returns the failure of each target pod's first claim whose volume is not created.
-    fn failing_volumes(&self, overdue: Timestamp) -> HashMap<u32, String> {
-        let unprovisioned = self.storage.unprovisioned(&self.read_kinds, overdue);
+/// Returns the failure of each target pod's first claim whose volume is not created.
+fn failing_volumes(
+    names: &Names,
+    pods: &Pods,
+    storage: &Storage,
+    coverage: &Coverage,
+    overdue: Timestamp,
+) -> HashMap<u32, String> {
+    let unprovisioned = storage.unprovisioned(&coverage.read_kinds, overdue);
 
-        let mut by_target = HashMap::new();
-        for pod in &self.pods {
-            let Some(target) = pod.target else { continue };
-            let message = pod
-                .claims
-                .iter()
-                .map(|claim| qualified_name(&self.names, pod.namespace, *claim))
-                .find_map(|key| unprovisioned.get(&*key));
-            if let Some(message) = message {
-                by_target.insert(target, message.clone());
-            }
+    let mut by_target = HashMap::new();
+    for pod in pods.iter() {
+        let Some(target) = pod.target else { continue };
+        let message = pod
+            .claims
+            .iter()
+            .map(|claim| qualified_name(names, pod.namespace, *claim))
+            .find_map(|key| unprovisioned.get(&*key));
+        if let Some(message) = message {
+            by_target.insert(target, message.clone());
         }
-        by_target
     }
+    by_target
+}
 
-    fn failing_node_claims(&self, overdue: Timestamp) -> HashMap<String, String> {
-        let mut by_name = HashMap::new();
-        for claim in self.node_claims.values() {
-            if !is_registered(claim)
-                && let Some(message) = failure(claim, overdue)
-            {
-                by_name.insert(claim.metadata.name.clone(), message);
-            }
+fn failing_node_claims(nodes: &Nodes, overdue: Timestamp) -> HashMap<String, String> {
+    let mut by_name = HashMap::new();
+    for claim in nodes.claims() {
+        if !is_registered(claim)
+            && let Some(message) = failure(claim, overdue)
+        {
+            by_name.insert(claim.metadata.name.clone(), message);
         }
-        by_name
     }
+    by_name
+}
 
-    /// Returns the newest failure of each NodePool, unless a later NodeClaim has registered.
-    fn failing_pools(&self, overdue: Timestamp) -> HashMap<String, String> {
-        let mut claims: Vec<&NodeClaim> = self.node_claims.values().collect();
-        claims.sort_by_key(|claim| {
-            (
-                claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX),
-                !is_registered(claim),
-            )
-        });
+/// Returns the newest failure of each NodePool, unless a later NodeClaim has registered.
+fn failing_pools(nodes: &Nodes, overdue: Timestamp) -> HashMap<String, String> {
+    let mut claims: Vec<&NodeClaim> = nodes.claims().collect();
+    claims.sort_by_key(|claim| {
+        (
+            claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX),
+            !is_registered(claim),
+        )
+    });
 
-        let mut pools = HashMap::new();
-        for claim in claims {
-            let Some(pool) = claim.metadata.label(node_pool::KARPENTER) else {
-                continue;
-            };
-            if is_registered(claim) {
-                pools.remove(pool);
-            } else if let Some(message) = failure(claim, overdue) {
-                pools.insert(pool.to_owned(), message);
-            }
+    let mut pools = HashMap::new();
+    for claim in claims {
+        let Some(pool) = claim.metadata.label(node_pool::KARPENTER) else {
+            continue;
+        };
+        if is_registered(claim) {
+            pools.remove(pool);
+        } else if let Some(message) = failure(claim, overdue) {
+            pools.insert(pool.to_owned(), message);
         }
-        pools
     }
+    pools
 }
 
 fn is_registered(claim: &NodeClaim) -> bool {

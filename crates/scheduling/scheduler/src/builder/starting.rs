@@ -8,10 +8,10 @@ use belay_kube_rules::labels::INSTANCE_TYPE;
 use belay_kube_rules::node_pool::KARPENTER;
 use belay_messages::wording::abbreviated_list;
 use belay_messages::{Warning, WarningReason};
-use belay_objects::{Meta, Node, Options, ResourceSlice, ResourceSliceSpec};
+use belay_objects::{InstanceType, Node, NodePool, Options, ResourceSlice, ResourceSliceSpec};
 use jiff::{SignedDuration, Timestamp};
 
-use super::Builder;
+use super::devices::{DeviceStore, slice_for_node};
 use super::source::NodeSource;
 use crate::model::machine::with_slice_counts;
 use crate::model::{PoolKind, prices};
@@ -50,129 +50,123 @@ impl NodeSource {
     }
 }
 
-impl Builder {
-    /// Changes each starting node to what it will be: it loses its startup taints, and gets the extended resources,
-    /// ResourceSlices and device labels of its siblings. Returns a warning if any node was changed.
-    pub(super) fn complete_starting_nodes(
-        &mut self,
-        sources: &mut [NodeSource],
-        now: Timestamp,
-        options: &Options,
-    ) -> Option<Warning> {
-        if !sources.iter().any(|source| source.is_starting(now)) {
-            return None;
-        }
-
-        let published = PublishedDevices::new(&self.devices);
-        let additions_by_key = additions_by_key(&published, sources, now, options);
-
-        let mut changed = Vec::new();
-        let mut slices = Vec::new();
-        for source in sources.iter_mut().filter(|source| source.is_starting(now)) {
-            let additions = source
-                .sibling_key(options)
-                .and_then(|key| additions_by_key.get(&key));
-            let node = &mut source.node;
-            let before = node.clone();
-
-            self.remove_startup_taints(node);
-            let mut new_slices = Vec::new();
-            if let Some(additions) = additions {
-                add_resources_and_labels(node, additions);
-                new_slices = missing_slices(&published, &node.metadata.name, additions);
-            }
-
-            if *node != before || !new_slices.is_empty() {
-                changed.push(node.metadata.name.clone());
-                source.is_predicted = true;
-            }
-            slices.append(&mut new_slices);
-        }
-        self.add_slices(slices);
-
-        if changed.is_empty() {
-            return None;
-        }
-        let message = format!(
-            "Nodes that are younger than 15 minutes are treated as started, without startup taints and with the \
-             devices of the other nodes of their pool and instance type: {}.",
-            abbreviated_list(&changed)
-        );
-        Some(Warning::new(WarningReason::NodeNotReady, message).with_objects(changed))
+/// Changes each starting node to what it will be: it loses its startup taints, and gets the extended resources,
+/// ResourceSlices and device labels of its siblings. Returns a warning if any node was changed.
+pub(super) fn complete_nodes(
+    sources: &mut [NodeSource],
+    pools: &BTreeMap<String, NodePool>,
+    devices: &mut DeviceStore,
+    now: Timestamp,
+    options: &Options,
+) -> Option<Warning> {
+    if !sources.iter().any(|source| source.is_starting(now)) {
+        return None;
     }
 
-    /// Adds predicted ResourceSlices to the cluster's.
-    pub(super) fn add_slices(&mut self, slices: Vec<ResourceSlice>) {
-        for slice in slices {
-            self.devices
-                .slices
-                .insert(slice.metadata.name.clone(), slice);
-        }
-    }
+    let published = PublishedDevices::new(&devices.objects);
+    let additions_by_key = additions_by_key(&published, sources, now, options);
 
-    fn remove_startup_taints(&self, node: &mut Node) {
-        let pool = node
-            .metadata
-            .label(KARPENTER)
-            .and_then(|name| self.node_pools.get(name));
-        let declared = pool.map_or(&[][..], |pool| &pool.spec.template.spec.startup_taints);
-        node.spec.taints.retain(|taint| {
-            !is_startup_taint(&taint.key) && declared.iter().all(|startup| startup.key != taint.key)
-        });
-    }
+    let mut changed = Vec::new();
+    let mut slices = Vec::new();
+    for source in sources.iter_mut().filter(|source| source.is_starting(now)) {
+        let additions = source
+            .sibling_key(options)
+            .and_then(|key| additions_by_key.get(&key));
+        let node = &mut source.node;
+        let before = node.clone();
 
-    /// Gives each uninitialized Karpenter node that has no ResourceSlices those of an initialized node of its type, or
-    /// otherwise those configured for the type. Without them, a pod that waits for the node would get a second new
-    /// node.
-    pub(super) fn add_expected_devices(&mut self, sources: &[NodeSource]) {
-        if sources.iter().all(|source| source.is_initialized(false)) {
-            return;
+        remove_startup_taints(node, pools);
+        let mut new_slices = Vec::new();
+        if let Some(additions) = additions {
+            add_resources_and_labels(node, additions);
+            new_slices = missing_slices(&published, &node.metadata.name, additions);
         }
 
-        let published = PublishedDevices::new(&self.devices);
-        let mut expected = Vec::new();
-        for source in sources
-            .iter()
-            .filter(|source| !source.is_initialized(false))
+        if *node != before || !new_slices.is_empty() {
+            changed.push(node.metadata.name.clone());
+            source.is_predicted = true;
+        }
+        slices.append(&mut new_slices);
+    }
+    devices.add_predicted_slices(slices);
+
+    if changed.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "Nodes that are younger than 15 minutes are treated as started, without startup taints and with the \
+         devices of the other nodes of their pool and instance type: {}.",
+        abbreviated_list(&changed)
+    );
+    Some(Warning::new(WarningReason::NodeNotReady, message).with_objects(changed))
+}
+
+fn remove_startup_taints(node: &mut Node, pools: &BTreeMap<String, NodePool>) {
+    let pool = node
+        .metadata
+        .label(KARPENTER)
+        .and_then(|name| pools.get(name));
+    let declared = pool.map_or(&[][..], |pool| &pool.spec.template.spec.startup_taints);
+    node.spec.taints.retain(|taint| {
+        !is_startup_taint(&taint.key) && declared.iter().all(|startup| startup.key != taint.key)
+    });
+}
+
+/// Gives each uninitialized Karpenter node that has no ResourceSlices those of an initialized node of its type, or
+/// otherwise those configured for the type. Without them, a pod that waits for the node would get a second new
+/// node.
+pub(super) fn add_expected_devices(
+    sources: &[NodeSource],
+    types: &[InstanceType],
+    devices: &mut DeviceStore,
+) {
+    if sources.iter().all(|source| source.is_initialized(false)) {
+        return;
+    }
+
+    let published = PublishedDevices::new(&devices.objects);
+    let mut expected = Vec::new();
+    for source in sources
+        .iter()
+        .filter(|source| !source.is_initialized(false))
+    {
+        let meta = &source.node.metadata;
+        if let Some(instance_type) = meta.label(INSTANCE_TYPE)
+            && published.slices_for_node(&meta.name).is_empty()
         {
-            let meta = &source.node.metadata;
-            if let Some(instance_type) = meta.label(INSTANCE_TYPE)
-                && published.slices_for_node(&meta.name).is_empty()
-            {
-                let specs = self.slices_of_type(instance_type, sources, &published);
-                for (index, spec) in specs.into_iter().enumerate() {
-                    expected.push(slice_for_node(&meta.name, index, spec));
-                }
+            let specs = slices_of_type(instance_type, sources, types, &published);
+            for (index, spec) in specs.into_iter().enumerate() {
+                expected.push(slice_for_node(&meta.name, index, spec));
             }
         }
-        self.add_slices(expected);
     }
+    devices.add_predicted_slices(expected);
+}
 
-    /// Returns the slices of the first initialized node of a type. If it has none, returns the configured ones.
-    fn slices_of_type(
-        &self,
-        instance_type: &str,
-        sources: &[NodeSource],
-        published: &PublishedDevices<'_>,
-    ) -> Vec<ResourceSliceSpec> {
-        let initialized = sources
-            .iter()
-            .filter(|source| source.is_initialized(false))
-            .map(|source| &source.node.metadata)
-            .find(|meta| meta.label(INSTANCE_TYPE) == Some(instance_type));
-        if let Some(meta) = initialized {
-            let slices = published.slices_for_node(&meta.name);
-            if !slices.is_empty() {
-                return slices;
-            }
+/// Returns the slices of the first initialized node of a type. If it has none, returns the configured ones.
+fn slices_of_type(
+    instance_type: &str,
+    sources: &[NodeSource],
+    types: &[InstanceType],
+    published: &PublishedDevices<'_>,
+) -> Vec<ResourceSliceSpec> {
+    let initialized = sources
+        .iter()
+        .filter(|source| source.is_initialized(false))
+        .map(|source| &source.node.metadata)
+        .find(|meta| meta.label(INSTANCE_TYPE) == Some(instance_type));
+    if let Some(meta) = initialized {
+        let slices = published.slices_for_node(&meta.name);
+        if !slices.is_empty() {
+            return slices;
         }
-
-        self.types
-            .iter()
-            .find(|configured| configured.name == instance_type)
-            .map(|configured| with_slice_counts(&configured.resource_slices))
-            .unwrap_or_default()
     }
+
+    types
+        .iter()
+        .find(|configured| configured.name == instance_type)
+        .map(|configured| with_slice_counts(&configured.resource_slices))
+        .unwrap_or_default()
 }
 
 /// Returns what the starting nodes of each pool and instance type will get.
@@ -242,31 +236,5 @@ fn add_resources_and_labels(node: &mut Node, additions: &Additions) {
             .labels
             .entry(key.clone())
             .or_insert_with(|| value.clone());
-    }
-}
-
-/// Moves a slice of another node or of an instance type to `node`, and removes its device taints.
-pub(super) fn slice_for_node(
-    node: &str,
-    index: usize,
-    mut spec: ResourceSliceSpec,
-) -> ResourceSlice {
-    let is_named_after_its_node = spec.pool.name.is_empty() || spec.pool.name == spec.node_name;
-    spec.pool.name = if is_named_after_its_node {
-        node.to_owned()
-    } else {
-        format!("{node}/{}", spec.pool.name)
-    };
-    node.clone_into(&mut spec.node_name);
-    for device in &mut spec.devices {
-        device.taints.clear();
-    }
-
-    ResourceSlice {
-        metadata: Meta {
-            name: format!("{node} {index:04}"),
-            ..Meta::default()
-        },
-        spec,
     }
 }

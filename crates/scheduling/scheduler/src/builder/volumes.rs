@@ -16,7 +16,7 @@ use std::sync::Arc;
 use belay_objects::{Kind, PersistentVolume, PersistentVolumeClaim, Quantity, StorageClass};
 
 use super::missing::missing_message;
-use super::{Builder, qualified_name};
+use super::qualified_name;
 use crate::ids::{IdVec, NodeId, PodId};
 use crate::model::volumes::{BoundClaim, Capacity, ClaimRequest, PodVolumes, Provisioner, Volumes};
 use crate::model::{Node, Pod, Selection};
@@ -30,21 +30,22 @@ pub(super) use storage::Storage;
 /// The namespace and name of a PersistentVolumeClaim.
 type ClaimKey = (Name, Name);
 
-impl Builder {
+impl Storage {
     /// Resolves the PersistentVolumeClaims of all pods. Pods with the same claims share one result.
-    pub(super) fn all_volumes(
-        &mut self,
+    pub(super) fn resolve_claims(
+        &self,
+        names: &mut Names,
+        read_kinds: &BTreeSet<Kind>,
         selection: &Selection,
         nodes: &IdVec<NodeId, Node>,
         pods: &mut IdVec<PodId, Pod>,
     ) -> Volumes {
-        let controller =
-            ControllerBindings::predict(&self.storage, &self.read_kinds, &mut self.names);
+        let controller = ControllerBindings::predict(self, read_kinds, names);
         let mut resolver = VolumeResolver {
-            storage: &self.storage,
-            read_kinds: &self.read_kinds,
+            storage: self,
+            read_kinds,
             nodes,
-            names: &mut self.names,
+            names,
             controller,
             locations: Locations::new(selection, nodes),
             users: disks::users_by_claim(pods),

@@ -6,7 +6,7 @@ use belay_kube_rules::drainability::Drainability;
 use belay_kube_rules::eviction::PodState;
 use belay_kube_rules::taints::UNSCHEDULABLE;
 use belay_messages::Warning;
-use belay_objects::{Object, Options, PodDisruptionBudget};
+use belay_objects::{Options, PodDisruptionBudget};
 use foldhash::fast::RandomState;
 use jiff::{SignedDuration, Timestamp};
 
@@ -64,17 +64,13 @@ impl DrainModel {
         let selected = select(&builder, &options, targets)?;
 
         // Finishing consumes the builder, so read what the cluster model omits first.
-        let budget_objects = builder.budget_objects();
-        let grace_periods = builder.termination_grace_periods();
-        let zones = zones_by_node(builder.node_objects());
-        let cordoned = builder.take_cordons();
+        let budget_objects = builder.budgets.to_vec();
+        let grace_periods = builder.nodes.termination_grace_periods();
+        let zones = zones_by_node(builder.nodes.objects());
+        let cordoned = builder.nodes.take_cordons();
 
-        let replacements = builder.review_replacements();
-        for template in &replacements.templates {
-            if let Some(update) = &template.update {
-                builder.add_object(Object::from(update.pod.clone()));
-            }
-        }
+        let (mut builder, replacements) = builder.review_replacements();
+        builder.add_updated_pods(&replacements);
         let surge_pairs = if surge {
             builder.add_surge_nodes(&selected, now)
         } else {

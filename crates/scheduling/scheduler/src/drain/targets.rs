@@ -31,7 +31,7 @@ pub(super) fn select(
     options: &Options,
     targets: Targets<'_>,
 ) -> Result<Vec<String>, NotFound> {
-    let nodes = builder.node_objects();
+    let nodes = builder.nodes.objects();
     if nodes.is_empty() {
         return Err(NotFound(
             "the input has no nodes; check that it includes the cluster's Node objects".to_owned(),
@@ -41,7 +41,7 @@ pub(super) fn select(
     let selected = match targets {
         Targets::Named(names) => named(nodes, names)?,
         Targets::Pools(pools) => {
-            let pools_by_node = builder.pools_by_node(options);
+            let pools_by_node = builder.nodes.pools_by_node(options);
             members(pools_by_node, pools, "NodePool or node group")?
         }
         Targets::Selector(text) => matching(nodes, text)?,
@@ -64,7 +64,7 @@ pub fn selected_nodes<'a>(
     targets: Targets<'_>,
 ) -> Result<Vec<&'a Node>, NotFound> {
     let names = select(builder, options, targets)?;
-    let nodes = builder.node_objects();
+    let nodes = builder.nodes.objects();
     Ok(names.iter().filter_map(|name| nodes.get(name)).collect())
 }
 

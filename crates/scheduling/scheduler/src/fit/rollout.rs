@@ -60,7 +60,7 @@ pub fn roll_out(
 
     let (mut targets, new_pods) = run.add_objects(rollout)?;
     let stalls = run.builder.stalls(now);
-    let pools_by_node = run.builder.pools_by_node(&options);
+    let pools_by_node = run.builder.nodes.pools_by_node(&options);
     let (mut cluster, _) = run.builder.clone().finish_for(Purpose::Fit, now, options);
     cluster.real_names = vec![None; new_pods.len()];
 
@@ -147,9 +147,11 @@ impl RolloutRun {
     fn launch_nodes(&mut self, pools: &[FreshNodes], pools_by_node: &BTreeMap<String, String>) {
         for pool in pools {
             for fresh in &pool.nodes {
-                let node =
-                    self.builder
-                        .add_launched_node(&pool.node_pool, &fresh.zones, pools_by_node);
+                let node = self.builder.nodes.add_launched_node(
+                    &pool.node_pool,
+                    &fresh.zones,
+                    pools_by_node,
+                );
                 self.launched_nodes
                     .insert(fresh.name.clone(), node.metadata.name.clone());
                 self.result.objects.push(node.into());

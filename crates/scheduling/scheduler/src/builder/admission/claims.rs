@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use belay_messages::{Reason, ReasonDetail};
-use belay_objects::{Claim, Kind, Meta, PodSpec, ResourceClaimSpec};
+use belay_objects::{Claim, Kind, Meta, Object, PodSpec, ResourceClaimSpec};
 
 use super::quota::Quotas;
-use super::rejection;
 use super::usage::Usage;
-use crate::builder::Builder;
+use super::{Admission, Reviewer, rejection};
 use crate::builder::pod::volume_claim_names;
+use crate::builder::volumes::Storage;
 use crate::model::expression::value_of;
+use crate::new_node::DeviceObjects;
 
 /// The label that allows admin access in a namespace (`pkg/registry/resource/utils.go`, `AuthorizedForAdmin`).
 const ADMIN_ACCESS: &str = "resource.kubernetes.io/admin-access";
@@ -18,13 +19,35 @@ const ADMIN_ACCESS: &str = "resource.kubernetes.io/admin-access";
 /// The kind, namespace and name of a claim.
 type ClaimKey = (Kind, String, String);
 
-impl Builder {
+/// The objects that describe PersistentVolumeClaims and ResourceClaims.
+#[derive(Clone, Copy)]
+pub(in crate::builder) struct ClaimObjects<'a> {
+    pub(in crate::builder) storage: &'a Storage,
+    pub(in crate::builder) devices: &'a DeviceObjects,
+}
+
+impl<'a> ClaimObjects<'a> {
+    /// Returns whether the object is a PersistentVolumeClaim or a ResourceClaim that does not exist yet.
+    pub(super) fn is_new(self, object: &Object) -> bool {
+        let Meta {
+            namespace, name, ..
+        } = object.metadata();
+        match object {
+            Object::PersistentVolumeClaim(_) => self.storage.claim(namespace, name).is_none(),
+            Object::ResourceClaim(_) => {
+                let key = (namespace.clone(), name.clone());
+                !self.devices.claims.contains_key(&key)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the spec of the ResourceClaim or ResourceClaimTemplate that an entry of `resourceClaims` refers to.
     pub(in crate::builder) fn device_claim_spec(
-        &self,
+        self,
         namespace: &str,
         claim: &Claim,
-    ) -> Option<&ResourceClaimSpec> {
+    ) -> Option<&'a ResourceClaimSpec> {
         let key = |name: &str| (namespace.to_owned(), name.to_owned());
         let template_key = key(&claim.resource_claim_template_name);
         if let Some(template) = self.devices.templates.get(&template_key) {
@@ -35,6 +58,28 @@ impl Builder {
         self.devices.claims.get(&claim_key).map(|claim| &claim.spec)
     }
 
+    /// Returns the quota usage of a claim that pods refer to by name, or `None` if it is not in the input.
+    pub(super) fn usage(self, (kind, namespace, name): &ClaimKey) -> Option<Usage> {
+        if *kind == Kind::PersistentVolumeClaim {
+            let claim = self.storage.claim(namespace, name)?;
+            return Some(Usage::of_volume_claim(claim, self.storage.class_of(claim)));
+        }
+
+        let claim = self
+            .devices
+            .claims
+            .get(&(namespace.clone(), name.clone()))?;
+        let mut usage = Usage::of_device_claim(
+            format!("ResourceClaim {name}"),
+            &claim.spec,
+            &self.devices.classes,
+        );
+        usage.is_shared = true;
+        Some(usage)
+    }
+}
+
+impl Admission {
     /// Returns the claims that the pod refers to by name and that do not exist yet.
     fn new_claims_of(&self, meta: &Meta, spec: &PodSpec) -> BTreeSet<ClaimKey> {
         let volumes =
@@ -47,14 +92,59 @@ impl Builder {
         volumes
             .chain(devices)
             .map(|(kind, name)| (kind, meta.namespace.clone(), name))
-            .filter(|key| self.admission.new_claims.contains_key(key))
+            .filter(|key| self.new_claims.contains_key(key))
             .collect()
     }
 
+    /// Returns the quota usage of each claim that must be created for the pod.
+    pub(super) fn claim_usages(
+        &self,
+        claims: ClaimObjects<'_>,
+        meta: &Meta,
+        spec: &PodSpec,
+    ) -> Vec<Usage> {
+        let mut usages: Vec<Usage> = self
+            .new_claims_of(meta, spec)
+            .iter()
+            .filter_map(|key| claims.usage(key))
+            .collect();
+
+        for claim in &spec.resource_claims {
+            let template = &claim.resource_claim_template_name;
+            if !template.is_empty()
+                && let Some(claim_spec) = claims.device_claim_spec(&meta.namespace, claim)
+            {
+                let subject = format!("a ResourceClaim from template {template}");
+                usages.push(Usage::of_device_claim(
+                    subject,
+                    claim_spec,
+                    &claims.devices.classes,
+                ));
+            }
+        }
+        usages
+    }
+
+    /// Counts the new claims that no new pod uses. They are applied before controllers create any pod.
+    pub(in crate::builder) fn count_unused_claims(
+        &self,
+        claims: ClaimObjects<'_>,
+        quotas: &mut Quotas,
+    ) {
+        for (key, is_used) in &self.new_claims {
+            let (_, namespace, _) = key;
+            if !is_used && let Some(usage) = claims.usage(key) {
+                quotas.count(namespace, &usage, 1);
+            }
+        }
+    }
+}
+
+impl Reviewer<'_> {
     /// Marks the pod's new claims as used. Returns why the API server rejects one of them, regardless of quotas.
     pub(super) fn claim_rejection(&mut self, meta: &Meta, spec: &PodSpec) -> Option<ReasonDetail> {
         let namespace = &meta.namespace;
-        let new_claims = self.new_claims_of(meta, spec);
+        let new_claims = self.admission.new_claims_of(meta, spec);
         for key in &new_claims {
             self.admission.new_claims.insert(key.clone(), true);
         }
@@ -62,7 +152,7 @@ impl Builder {
         let volume_rejection = new_claims
             .iter()
             .filter(|(kind, ..)| *kind == Kind::PersistentVolumeClaim)
-            .filter_map(|(.., name)| self.storage.claim(namespace, name))
+            .filter_map(|(.., name)| self.claims.storage.claim(namespace, name))
             .find_map(|claim| self.admission.volume_claim_rejection(claim));
         if volume_rejection.is_some() {
             return volume_rejection;
@@ -73,7 +163,8 @@ impl Builder {
             .iter()
             .filter(|claim| is_new_device_claim(namespace, claim, &new_claims))
             .find(|claim| {
-                self.device_claim_spec(namespace, claim)
+                self.claims
+                    .device_claim_spec(namespace, claim)
                     .is_some_and(has_admin_access)
             })?;
         self.admin_access_rejection(namespace, admin_claim)
@@ -82,11 +173,8 @@ impl Builder {
     /// Checks that the namespace allows a claim with admin access. If the namespace is unknown because Namespaces were
     /// not read, only records it as unverified.
     fn admin_access_rejection(&mut self, namespace: &str, claim: &Claim) -> Option<ReasonDetail> {
-        let labels = self
-            .names
-            .find(namespace)
-            .and_then(|name| self.namespaces.get(&name));
-        if labels.is_none() && !self.read_kinds.contains(&Kind::Namespace) {
+        let labels = self.namespaces.labels_of(self.names, namespace);
+        if labels.is_none() && !self.coverage.has_read(Kind::Namespace) {
             self.admission
                 .unverified
                 .insert((Kind::Namespace, namespace.to_owned()));
@@ -109,60 +197,6 @@ impl Builder {
             kind.name()
         );
         Some(rejection(Reason::AdminAccess, message))
-    }
-
-    /// Returns the quota usage of each claim that must be created for the pod.
-    pub(super) fn claim_usages(&self, meta: &Meta, spec: &PodSpec) -> Vec<Usage> {
-        let mut usages: Vec<Usage> = self
-            .new_claims_of(meta, spec)
-            .iter()
-            .filter_map(|key| self.claim_usage(key))
-            .collect();
-
-        for claim in &spec.resource_claims {
-            let template = &claim.resource_claim_template_name;
-            if !template.is_empty()
-                && let Some(claim_spec) = self.device_claim_spec(&meta.namespace, claim)
-            {
-                let subject = format!("a ResourceClaim from template {template}");
-                usages.push(Usage::of_device_claim(
-                    subject,
-                    claim_spec,
-                    &self.devices.classes,
-                ));
-            }
-        }
-        usages
-    }
-
-    /// Returns the quota usage of a claim that pods refer to by name, or `None` if it is not in the input.
-    pub(super) fn claim_usage(&self, (kind, namespace, name): &ClaimKey) -> Option<Usage> {
-        if *kind == Kind::PersistentVolumeClaim {
-            let claim = self.storage.claim(namespace, name)?;
-            return Some(Usage::of_volume_claim(claim, self.storage.class_of(claim)));
-        }
-
-        let claim = self
-            .devices
-            .claims
-            .get(&(namespace.clone(), name.clone()))?;
-        let mut usage = Usage::of_device_claim(
-            format!("ResourceClaim {name}"),
-            &claim.spec,
-            &self.devices.classes,
-        );
-        usage.is_shared = true;
-        Some(usage)
-    }
-
-    /// Counts the new claims that no new pod uses. They are applied before controllers create any pod.
-    pub(in crate::builder) fn count_unused_claims(&self, quotas: &mut Quotas) {
-        for (key, is_used) in &self.admission.new_claims {
-            let (_, namespace, _) = key;
-            if !is_used && let Some(usage) = self.claim_usage(key) {
-                quotas.count(namespace, &usage, 1);
-            }
-        }
     }
 }
 

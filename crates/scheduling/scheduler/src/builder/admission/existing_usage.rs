@@ -5,31 +5,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_messages::{Warning, WarningReason};
 use belay_objects::{Kind, Quantity, ResourceQuota, Resources};
 
+use super::Admission;
+use super::claims::ClaimObjects;
 use super::quota::Quotas;
 use super::usage::pod_amounts;
-use crate::builder::Builder;
+use crate::builder::interner::Interner;
+use crate::builder::pods::Pods;
 use crate::builder::requests::add;
-use crate::model::shape::Shape;
 
-impl Builder {
+impl Admission {
     /// Returns the quotas of these namespaces, with a used amount for each resource. If the status lacks an amount, as
     /// for a quota in a manifest, it is estimated from the existing pods and claims. Warns if they may use more.
     ///
-    /// Call this after adding the existing pods, and before adding new pods or removing any.
+    /// `pods` must have all existing pods, and no new ones.
     pub(in crate::builder) fn current_quotas(
         &self,
+        interner: &Interner,
+        pods: &Pods,
+        claims: ClaimObjects<'_>,
         namespaces: &BTreeSet<&str>,
     ) -> (Quotas, Vec<Warning>) {
         let relevant = || {
-            self.admission
-                .quotas
+            self.quotas
                 .iter()
                 .filter(|(namespace, _)| namespaces.contains(namespace.as_str()))
         };
         let incomplete_namespaces = relevant()
             .filter(|(_, quotas)| quotas.values().any(|quota| !uncounted(quota).is_empty()))
             .map(|(namespace, _)| namespace.as_str());
-        let totals = self.existing_usage(incomplete_namespaces);
+        let totals = self.existing_usage(interner, pods, claims, incomplete_namespaces);
 
         let mut current = Quotas::default();
         let mut warnings = Vec::new();
@@ -49,25 +53,28 @@ impl Builder {
     /// taken to equal its request.
     fn existing_usage<'a>(
         &self,
+        interner: &Interner,
+        pods: &Pods,
+        claims: ClaimObjects<'_>,
         namespaces: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<&'a str, Resources> {
         let mut totals: BTreeMap<&str, Resources> =
             namespaces.map(|name| (name, Resources::new())).collect();
 
-        for pod in self.pods.iter().filter(|pod| !pod.is_gone) {
-            let Some(total) = totals.get_mut(self.names.text(pod.namespace)) else {
+        for pod in pods.iter().filter(|pod| !pod.is_gone) {
+            let Some(total) = totals.get_mut(interner.names.text(pod.namespace)) else {
                 continue;
             };
-            let requests = self.named_requests(&self.shapes[pod.shape as usize]);
+            let requests = interner.named_requests(&interner.shapes[pod.shape as usize]);
             add(total, &pod_amounts(&requests, &requests));
         }
 
-        let volume_claims = self
+        let volume_claims = claims
             .storage
             .claims
             .values()
             .map(|claim| (Kind::PersistentVolumeClaim, &claim.metadata));
-        let device_claims = self
+        let device_claims = claims
             .devices
             .claims
             .values()
@@ -77,23 +84,13 @@ impl Builder {
                 continue;
             };
             let key = (kind, meta.namespace.clone(), meta.name.clone());
-            let is_new = self.admission.new_claims.contains_key(&key);
-            if !is_new && let Some(usage) = self.claim_usage(&key) {
+            let is_new = self.new_claims.contains_key(&key);
+            if !is_new && let Some(usage) = claims.usage(&key) {
                 add(total, &usage.amounts);
             }
         }
 
         totals
-    }
-
-    /// Returns a shape's requests by the names of the resources.
-    fn named_requests(&self, shape: &Shape) -> Resources {
-        let mut requests = Resources::new();
-        for (resource, amount) in &shape.requests {
-            let name = self.names.text(self.resources[resource.0 as usize]);
-            requests.insert(name.to_owned(), Quantity::from_milli(*amount));
-        }
-        requests
     }
 }
 

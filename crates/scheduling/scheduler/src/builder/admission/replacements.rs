@@ -1,133 +1,23 @@
 //! Reviews the pods that controllers would create to replace the existing pods.
 //!
-//! An existing pod stands for its controller's template, which the input does not have in full.
+//! A builder from [`Builder::for_evictions`] records the template of each pod that is added. The review consumes the
+//! builder and returns a [`ReviewedBuilder`], so it runs once, and no template can be added or changed afterwards.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 
 use belay_messages::{Reason, ReasonDetail, Warning};
-use belay_objects::{
-    Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, SecurityViolations,
-    Workload,
-};
-use foldhash::HashMap;
+use belay_objects::{Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
 
 use super::quota::{Creation, Quotas};
+use super::templates::{Template, Templates, reduced};
 use super::updates::{NewerPod, Updates};
-use super::usage::has_cross_namespace_affinity;
-use super::{Admission, apply_defaults};
+use super::{Admission, Reviewer, apply_defaults};
 use crate::builder::Builder;
 use crate::model::recreation::{NotRecreated, Recreation, RejectedBy, Rejection, recreation};
-
-/// The fields of the existing pods that admission reads. A pod that equals its owner's previous pod shares its entry.
-#[derive(Clone, Debug, Default)]
-pub(in crate::builder) struct Templates {
-    entries: Vec<Template>,
-    /// The entry of each owner's latest pod, by the owner's name.
-    by_owner: HashMap<String, u32>,
-    updates: Updates,
-}
-
-#[derive(Clone, Debug)]
-struct Template {
-    namespace: String,
-    /// Only the fields that [`reduced`] retains.
-    spec: PodSpec,
-    is_task: bool,
-    violations: SecurityViolations,
-    update: Option<Box<NewerPod>>,
-}
-
-impl PartialEq for Template {
-    fn eq(&self, other: &Self) -> bool {
-        let Self {
-            namespace,
-            spec,
-            is_task,
-            violations,
-            update,
-        } = self;
-        *namespace == other.namespace
-            && *is_task == other.is_task
-            && *violations == other.violations
-            && *update == other.update
-            && Fingerprint::of(spec) == Fingerprint::of(&other.spec)
-    }
-}
-
-impl Templates {
-    /// Records a pod, and returns the index of its entry.
-    pub(in crate::builder) fn add(&mut self, pod: &Pod) -> u32 {
-        let update = self.updates.add_pod(pod).map(Box::new);
-        self.add_with(pod, update)
-    }
-
-    /// Like [`Self::add`], for a pod whose replacement is `update` if that is set.
-    fn add_with(&mut self, pod: &Pod, update: Option<Box<NewerPod>>) -> u32 {
-        let violations = match &update {
-            Some(newer) => newer.violations,
-            None => pod.spec.security_violations(),
-        };
-        let template = Template {
-            namespace: pod.metadata.namespace.clone(),
-            spec: reduced(&pod.spec),
-            is_task: pod.is_task(),
-            violations,
-            update,
-        };
-
-        let owner = pod
-            .metadata
-            .owner_references
-            .first()
-            .map(|owner| &owner.name);
-        let latest = owner.and_then(|owner| self.by_owner.get(owner)).copied();
-        if let Some(index) = latest
-            && self.entries[index as usize] == template
-        {
-            return index;
-        }
-
-        let index = self.entries.len() as u32;
-        self.entries.push(template);
-        if let Some(owner) = owner {
-            self.by_owner.insert(owner.clone(), index);
-        }
-        index
-    }
-}
-
-/// Returns the fields of a spec that are reviewed for its replacement. Pod Security violations are recorded separately.
-/// Omits the priority and the preemption policy, which admission computes again.
-fn reduced(spec: &PodSpec) -> PodSpec {
-    let reduced_container = |container: &Container| Container {
-        name: container.name.clone(),
-        resources: container.resources.clone(),
-        restart_policy: container.restart_policy.clone(),
-        ..Container::default()
-    };
-    let affinity = if has_cross_namespace_affinity(spec) {
-        spec.affinity.clone()
-    } else {
-        Affinity::default()
-    };
-
-    PodSpec {
-        containers: spec.containers.iter().map(reduced_container).collect(),
-        init_containers: spec.init_containers.iter().map(reduced_container).collect(),
-        resources: spec.resources.clone(),
-        overhead: spec.overhead.clone(),
-        priority_class_name: spec.priority_class_name.clone(),
-        runtime_class_name: spec.runtime_class_name.clone(),
-        resource_claims: spec.resource_claims.clone(),
-        active_deadline_seconds: spec.active_deadline_seconds,
-        affinity,
-        ..PodSpec::default()
-    }
-}
 
 /// An existing pod and its replacement, which can get other defaults.
 #[derive(Debug)]
@@ -178,6 +68,15 @@ pub(crate) struct Replacements {
     pub(crate) warnings: Vec<Warning>,
 }
 
+/// A builder whose replacements are reviewed. The pods that are added to it no longer affect the review.
+#[derive(Clone, Debug)]
+pub(crate) struct ReviewedBuilder {
+    /// Has no templates.
+    pub(in crate::builder) builder: Builder,
+    /// The result of the review for each template.
+    pub(in crate::builder) recreations: Arc<[Recreation]>,
+}
+
 impl Builder {
     /// Creates a builder that also retains what the admission of replacement pods reads.
     pub fn for_evictions() -> Self {
@@ -202,7 +101,7 @@ impl Builder {
     /// Records that the replacement of a pod has this spec instead of the pod's. Does nothing unless the builder is
     /// from [`Self::for_evictions`] and has the pod.
     pub fn set_replacement_spec(&mut self, pod: &Pod, spec: &PodSpec) {
-        let Some(index) = self.pod_index(&pod.metadata.namespace, &pod.metadata.name) else {
+        let Some(index) = self.find_pod(&pod.metadata.namespace, &pod.metadata.name) else {
             return;
         };
         let Some(templates) = &mut self.admission.templates else {
@@ -211,50 +110,75 @@ impl Builder {
 
         let newer = Box::new(NewerPod::new(pod, spec));
         let template = Arc::make_mut(templates).add_with(pod, Some(newer));
-        Arc::make_mut(&mut self.pods[index]).template = Some(template);
+        self.pods.make_mut(index).template = Some(template);
     }
 
-    /// Reviews the replacement of each pod, and frees the templates. Call this after adding the existing pods, and
-    /// before adding new pods or removing any. Does nothing, and returns no replacements, on a second call or if the
-    /// builder is not from [`Self::for_evictions`].
-    pub(crate) fn review_replacements(&mut self) -> Replacements {
+    /// Reviews the replacement of each pod that has a template, and frees the templates.
+    pub(crate) fn review_replacements(mut self) -> (ReviewedBuilder, Replacements) {
         let Some(templates) = self.admission.templates.take() else {
-            return Replacements::default();
+            let reviewed = ReviewedBuilder {
+                builder: self,
+                recreations: Arc::default(),
+            };
+            return (reviewed, Replacements::default());
         };
 
-        let namespaces: BTreeSet<&str> = templates
-            .entries
-            .iter()
-            .map(|template| template.namespace.as_str())
-            .collect();
-        let (quotas, warnings) = self.current_quotas(&namespaces);
+        let (quotas, warnings) = self.current_quotas(&templates.namespaces());
+        let (templates, recreations) = self.reviewer().review_templates(&templates, &quotas);
+
+        let reviewed = ReviewedBuilder {
+            builder: self,
+            recreations: recreations.into(),
+        };
+        let replacements = Replacements {
+            templates,
+            quotas,
+            warnings,
+        };
+        (reviewed, replacements)
+    }
+}
+
+impl ReviewedBuilder {
+    /// Adds the pending pod of each [`Update`].
+    pub(crate) fn add_updated_pods(&mut self, replacements: &Replacements) {
+        for replacement in &replacements.templates {
+            if let Some(update) = &replacement.update {
+                self.builder.add_pod(&update.pod);
+            }
+        }
+    }
+}
+
+impl Reviewer<'_> {
+    /// Returns the replacement and the [`verdict`] for each template. `quotas` have the usage of the existing pods.
+    fn review_templates(
+        &mut self,
+        templates: &Templates,
+        quotas: &Quotas,
+    ) -> (Vec<Replacement>, Vec<Recreation>) {
         // A quota, a LimitRange or a namespace's Pod Security level can reject a pod that does not refer to it.
         let lacks_kind = [Kind::ResourceQuota, Kind::LimitRange, Kind::Namespace]
             .into_iter()
-            .any(|kind| self.source.list_error(kind).is_some());
+            .any(|kind| self.coverage.has_failed_to_list(kind));
 
         let mut replacements = Vec::with_capacity(templates.entries.len());
         let mut recreations = Vec::with_capacity(templates.entries.len());
         for template in &templates.entries {
             // Start with an empty set, to see what is unverified for this template alone.
-            let previously_unverified = std::mem::take(&mut self.admission.unverified);
+            let previously_unverified = mem::take(&mut self.admission.unverified);
             let replacement = self.review_replacement(template, &templates.updates);
             let is_verified = self.admission.unverified.is_empty() && !lacks_kind;
             self.admission.unverified.extend(previously_unverified);
 
             let rejection = self
+                .admission
                 .security_rejection(template)
-                .or_else(|| replacement.rejection_after_deletion(&quotas));
+                .or_else(|| replacement.rejection_after_deletion(quotas));
             recreations.push(verdict(template, &replacement, rejection, is_verified));
             replacements.push(replacement);
         }
-
-        self.recreations = recreations.into();
-        Replacements {
-            templates: replacements,
-            quotas,
-            warnings,
-        }
+        (replacements, recreations)
     }
 
     fn review_replacement(&mut self, template: &Template, updates: &Updates) -> Replacement {
@@ -264,7 +188,7 @@ impl Builder {
         };
         let mut spec = template.spec.clone();
         apply_defaults(&mut spec);
-        let existing = self.creation(&meta, &spec);
+        let existing = self.admission.creation(self.claims, &meta, &spec);
 
         let mut update = None;
         if let Some(newer) = &template.update {
@@ -288,15 +212,17 @@ impl Builder {
             update,
         }
     }
+}
 
+impl Admission {
     /// Returns why Pod Security admission rejects the replacement. The result is never certain, because the API
     /// server's configuration can exempt the pod.
     fn security_rejection(&self, template: &Template) -> Option<Rejection> {
         let namespace = &template.namespace;
-        let mut policy = *self.admission.security_policies.get(namespace)?;
+        let mut policy = *self.security_policies.get(namespace)?;
         let enforced = policy.level.as_str();
         // Only the restricted level rejects a pod for a missing field.
-        if self.admission.lacks_security_contexts {
+        if self.lacks_security_contexts {
             policy.level = SecurityLevel::Baseline;
         }
 
@@ -342,9 +268,9 @@ fn verdict(
 }
 
 /// Returns what follows the eviction of a pod. Returns `None` if the builder lacks the pod, or the pod has finished.
-pub fn recreation_of(mut builder: Builder, namespace: &str, name: &str) -> Option<Recreation> {
-    let index = builder.pod_index(namespace, name)?;
-    builder.review_replacements();
-    let pod = &builder.pods[index];
-    Some(recreation(pod.eviction, pod.template, &builder.recreations).clone())
+pub fn recreation_of(builder: Builder, namespace: &str, name: &str) -> Option<Recreation> {
+    let index = builder.find_pod(namespace, name)?;
+    let (reviewed, _) = builder.review_replacements();
+    let pod = &reviewed.builder.pods[index];
+    Some(recreation(pod.eviction, pod.template, &reviewed.recreations).clone())
 }

@@ -1,134 +1,91 @@
 //! Converts Nodes and NodeClaims into the nodes of the model.
 
-use std::collections::HashMap;
-use std::mem;
+use std::collections::BTreeSet;
 
 use belay_kube_rules::annotations::SCALE_DOWN_DISABLED;
 use belay_kube_rules::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_kube_rules::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use belay_kube_rules::node_group::NonWorker;
-use belay_objects::{Condition, Kind, Meta, NodeClaim, NodeStatus, Options, Resources};
+use belay_objects::{Condition, InstanceType, Meta, NodeClaim, NodeStatus, Options, Resources};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Purpose;
 use crate::builder::health::health;
+use crate::builder::interner::Interner;
+use crate::builder::node;
 use crate::builder::nominations::Nominations;
 use crate::builder::prices::NodePrice;
 use crate::builder::source::NodeSource;
-use crate::builder::{Builder, node};
 use crate::ids::{IdVec, NodeId, PoolId};
 use crate::model::expression::labels;
 use crate::model::{Node, Pool};
 use crate::names::{Name, Names};
 
-impl Builder {
-    /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
-    pub(super) fn take_node_sources(&mut self) -> Vec<NodeSource> {
-        let mut claims_by_provider_id: HashMap<String, NodeClaim> = HashMap::new();
-        for claim in mem::take(&mut self.node_claims).into_values() {
-            // A NodeClaim that is not launched yet provides no capacity.
-            if !claim.status.provider_id.is_empty() {
-                claims_by_provider_id.insert(claim.status.provider_id.clone(), claim);
-            }
+/// Assigns an index to every resource of the nodes and instance types.
+pub(super) fn register_resources<'a>(
+    interner: &mut Interner,
+    types: &[InstanceType],
+    sources: impl Iterator<Item = &'a NodeSource>,
+) {
+    let mut names: BTreeSet<String> = BTreeSet::new();
+    for instance_type in types {
+        names.extend(instance_type.capacity.keys().cloned());
+        if let Some(allocatable) = &instance_type.allocatable {
+            names.extend(allocatable.keys().cloned());
         }
-
-        let mut sources = Vec::with_capacity(self.nodes.len());
-        for node in mem::take(&mut self.nodes).into_values() {
-            sources.push(NodeSource {
-                claim: claims_by_provider_id.remove(&node.spec.provider_id),
-                ..NodeSource::from_node(node)
-            });
-        }
-        // Karpenter counts a launched NodeClaim as capacity before its Node exists.
-        sources.extend(
-            claims_by_provider_id
-                .into_values()
-                .map(NodeSource::from_claim),
-        );
-
-        let knows_claims = self.read_kinds.contains(&Kind::NodeClaim);
-        let rank = |source: &NodeSource| {
-            (
-                !source.is_initialized(knows_claims),
-                source.is_replacement(),
-            )
-        };
-        sources.sort_by(|one, other| {
-            rank(one)
-                .cmp(&rank(other))
-                .then_with(|| one.node.metadata.name.cmp(&other.node.metadata.name))
-        });
-        sources
+    }
+    for source in sources {
+        names.extend(source.node.status.allocatable.keys().cloned());
     }
 
-    /// Converts the nodes, without their pods. `prices` has one entry for each source.
-    pub(super) fn convert_nodes(
-        &mut self,
-        sources: &[NodeSource],
-        pools: &IdVec<PoolId, Pool>,
-        now: Timestamp,
-        options: &Options,
-        prices: &[NodePrice],
-        purpose: Purpose,
-    ) -> IdVec<NodeId, Node> {
-        let mut converter = NodeConverter {
-            knows_claims: self.read_kinds.contains(&Kind::NodeClaim),
-            nominations: Nominations::new(self, now),
-            names: &mut self.names,
-            pools,
-            options,
-            now,
-            purpose,
-        };
-        sources
-            .iter()
-            .zip(prices)
-            .map(|(source, price)| converter.convert(source, *price))
-            .collect()
+    for name in &names {
+        interner.intern_resource(name);
     }
+    interner.intern_resource("pods");
+}
 
-    /// Returns the [amounts](Self::amounts) of each node.
-    pub(super) fn all_amounts(
-        &self,
-        sources: &[NodeSource],
-        select: fn(&NodeStatus) -> &Resources,
-    ) -> IdVec<NodeId, Box<[i64]>> {
-        sources
-            .iter()
-            .map(|source| self.amounts(source, select))
-            .collect()
-    }
+/// Returns the [`amounts`] of each node.
+pub(super) fn all_amounts(
+    interner: &Interner,
+    sources: &[NodeSource],
+    select: fn(&NodeStatus) -> &Resources,
+) -> IdVec<NodeId, Box<[i64]>> {
+    sources
+        .iter()
+        .map(|source| amounts(interner, source, select))
+        .collect()
+}
 
-    /// Returns a node's capacity or allocatable resources, with one amount for each resource of the model.
-    pub(super) fn amounts(
-        &self,
-        source: &NodeSource,
-        select: fn(&NodeStatus) -> &Resources,
-    ) -> Box<[i64]> {
-        let status = source.status();
-        let reported = select(&status);
-        self.resources
-            .iter()
-            .map(|name| reported.get(self.names.text(*name)))
-            .map(|amount| amount.map_or(0, |amount| amount.milli()))
-            .collect()
-    }
+/// Returns a node's capacity or allocatable resources, with one amount for each resource of the model.
+pub(super) fn amounts(
+    interner: &Interner,
+    source: &NodeSource,
+    select: fn(&NodeStatus) -> &Resources,
+) -> Box<[i64]> {
+    let status = source.status();
+    let reported = select(&status);
+    interner
+        .resources
+        .iter()
+        .map(|name| reported.get(interner.names.text(*name)))
+        .map(|amount| amount.map_or(0, |amount| amount.milli()))
+        .collect()
 }
 
 /// What the conversion of a node reads in addition to the node.
-struct NodeConverter<'a> {
+pub(super) struct NodeConverter<'a> {
     /// NodeClaims were read, so Karpenter does not manage a node that has none.
-    knows_claims: bool,
-    nominations: Nominations,
-    names: &'a mut Names,
-    pools: &'a IdVec<PoolId, Pool>,
-    options: &'a Options,
-    now: Timestamp,
-    purpose: Purpose,
+    pub(super) knows_claims: bool,
+    pub(super) nominations: Nominations,
+    pub(super) names: &'a mut Names,
+    pub(super) pools: &'a IdVec<PoolId, Pool>,
+    pub(super) options: &'a Options,
+    pub(super) now: Timestamp,
+    pub(super) purpose: Purpose,
 }
 
 impl NodeConverter<'_> {
-    fn convert(&mut self, source: &NodeSource, price: NodePrice) -> Node {
+    pub(super) fn convert(&mut self, source: &NodeSource, price: NodePrice) -> Node {
         let object = &source.node;
         let meta = &object.metadata;
         let claim = source.claim.as_ref();

@@ -1,7 +1,6 @@
 //! Converts the builder's pod entries into the pods of the model.
 
 use std::collections::HashMap;
-use std::mem;
 use std::sync::Arc;
 
 use belay_kube_rules::PodPhase;
@@ -9,8 +8,10 @@ use belay_kube_rules::eviction::{ClientRules, Marker, PodState};
 use belay_kube_rules::pod_disruption_budget::BudgetStatus;
 use jiff::Timestamp;
 
-use crate::builder::Builder;
+use crate::builder::interner::Interner;
 use crate::builder::pod::PodEntry;
+use crate::builder::pod_budgets::Budgets;
+use crate::builder::pods::Pods;
 use crate::ids::{IdVec, NodeId, PodId};
 use crate::model::pod_budget::{PodBudget, PodBudgets};
 use crate::model::shape::Shape;
@@ -18,7 +19,7 @@ use crate::model::{Node, Pod, Resource};
 use crate::names::Name;
 
 /// The pods of the input that are unfinished or will be recreated.
-pub(super) struct TakenPods {
+pub(super) struct ConvertedPods {
     /// In scheduling order.
     pub(super) pods: IdVec<PodId, Pod>,
     pub(super) pod_budgets: PodBudgets,
@@ -26,52 +27,57 @@ pub(super) struct TakenPods {
     pub(super) pods_of_unknown_nodes: Vec<Name>,
 }
 
-impl Builder {
-    /// Removes the pods from the builder and converts them, except those that are gone or whose node is not in `nodes`.
-    pub(super) fn take_pods(&mut self, nodes: &IdVec<NodeId, Node>, now: Timestamp) -> TakenPods {
-        let node_ids: HashMap<Name, NodeId> = nodes
-            .iter_enumerated()
-            .map(|(id, node)| (node.name, id))
-            .collect();
+/// Converts the pods, except those that are gone or whose node is not in `nodes`.
+pub(super) fn convert_pods(
+    interner: &mut Interner,
+    pods: Pods,
+    budgets: &Budgets,
+    nodes: &IdVec<NodeId, Node>,
+    now: Timestamp,
+) -> ConvertedPods {
+    let node_ids: HashMap<Name, NodeId> = nodes
+        .iter_enumerated()
+        .map(|(id, node)| (node.name, id))
+        .collect();
 
-        // A pod whose node no longer exists is about to be deleted.
-        let (orphans, mut entries): (Vec<_>, Vec<_>) = mem::take(&mut self.pods)
-            .into_iter()
-            .filter(|pod| !pod.is_gone)
-            .partition(|pod| pod.node.is_some() && !node_ids.contains_key(&pod.node));
-        self.sort_for_scheduling(&mut entries);
+    // A pod whose node no longer exists is about to be deleted.
+    let (orphans, mut entries): (Vec<_>, Vec<_>) = pods
+        .into_entries()
+        .into_iter()
+        .filter(|pod| !pod.is_gone)
+        .partition(|pod| pod.node.is_some() && !node_ids.contains_key(&pod.node));
+    sort_for_scheduling(interner, &mut entries);
 
-        let pod_budgets = self.pod_budgets(&entries);
-        let pods = entries
-            .iter()
-            .map(|pod| convert_pod(pod, &node_ids, &pod_budgets, now))
-            .collect();
-        TakenPods {
-            pods,
-            pod_budgets,
-            pods_of_unknown_nodes: orphans.iter().map(|pod| pod.node).collect(),
-        }
+    let pod_budgets = budgets.build_table(interner, &entries);
+    let pods = entries
+        .iter()
+        .map(|pod| convert_pod(pod, &node_ids, &pod_budgets, now))
+        .collect();
+    ConvertedPods {
+        pods,
+        pod_budgets,
+        pods_of_unknown_nodes: orphans.iter().map(|pod| pod.node).collect(),
     }
+}
 
-    /// Sorts pods in Karpenter's scheduling order, largest first (`queue.go`).
-    fn sort_for_scheduling(&self, pods: &mut [Arc<PodEntry>]) {
-        let sizes: Vec<[i64; 2]> = self
-            .shapes
-            .iter()
-            .map(|shape| Resource::CPU_AND_MEMORY.map(|resource| request(shape, resource)))
-            .collect();
-        let size = |pod: &PodEntry| sizes[pod.shape as usize];
-        let text = |name| self.names.text(name);
+/// Sorts pods in Karpenter's scheduling order, largest first (`queue.go`).
+fn sort_for_scheduling(interner: &Interner, pods: &mut [Arc<PodEntry>]) {
+    let sizes: Vec<[i64; 2]> = interner
+        .shapes
+        .iter()
+        .map(|shape| Resource::CPU_AND_MEMORY.map(|resource| request(shape, resource)))
+        .collect();
+    let size = |pod: &PodEntry| sizes[pod.shape as usize];
+    let text = |name| interner.names.text(name);
 
-        pods.sort_by(|one, other| {
-            size(other)
-                .cmp(&size(one))
-                .then_with(|| one.created.cmp(&other.created))
-                .then_with(|| text(one.uid).cmp(text(other.uid)))
-                .then_with(|| text(one.namespace).cmp(text(other.namespace)))
-                .then_with(|| text(one.name).cmp(text(other.name)))
-        });
-    }
+    pods.sort_by(|one, other| {
+        size(other)
+            .cmp(&size(one))
+            .then_with(|| one.created.cmp(&other.created))
+            .then_with(|| text(one.uid).cmp(text(other.uid)))
+            .then_with(|| text(one.namespace).cmp(text(other.namespace)))
+            .then_with(|| text(one.name).cmp(text(other.name)))
+    });
 }
 
 /// Returns the amount of a resource that a shape requests.

@@ -9,7 +9,9 @@ use belay_objects::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::builder::{Builder, requests};
+use crate::builder::admission::ClaimObjects;
+use crate::builder::requests;
+use crate::builder::volumes::Storage;
 
 /// What Belay read from one pod template of a manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
@@ -55,22 +57,17 @@ impl From<&QueriedWorkload> for WorkloadRequests {
     }
 }
 
-impl Builder {
-    /// Sets a workload's requests and claims from one of its pods after admission.
-    pub(super) fn describe_workload(
-        &self,
-        workload: &mut WorkloadRequests,
-        meta: &Meta,
-        spec: &PodSpec,
-    ) {
-        workload.requests = requests::for_spec(spec)
+impl WorkloadRequests {
+    /// Sets the requests and claims from one of the workload's pods after admission.
+    pub(super) fn describe(&mut self, objects: ClaimObjects<'_>, meta: &Meta, spec: &PodSpec) {
+        self.requests = requests::for_spec(spec)
             .iter()
             .map(|(name, amount)| (name.clone(), format_amount(name, *amount)))
             .collect();
 
         let mut claims = Vec::new();
         for claim in &spec.resource_claims {
-            let claim_spec = self.device_claim_spec(&meta.namespace, claim);
+            let claim_spec = objects.device_claim_spec(&meta.namespace, claim);
             claims.push(WorkloadClaim {
                 kind: Kind::ResourceClaim.name().to_owned(),
                 name: claim.name.clone(),
@@ -81,24 +78,24 @@ impl Builder {
             let Some(claim_name) = volume.claim_name(meta) else {
                 continue;
             };
-            let claim = self.storage.claim(&meta.namespace, &claim_name);
+            let claim = objects.storage.claim(&meta.namespace, &claim_name);
             claims.push(WorkloadClaim {
                 kind: Kind::PersistentVolumeClaim.name().to_owned(),
                 name: volume.name.clone(),
-                request: claim.and_then(|claim| self.describe_storage(claim)),
+                request: claim.and_then(|claim| describe_storage(objects.storage, claim)),
             });
         }
-        workload.claims = claims;
+        self.claims = claims;
     }
+}
 
-    fn describe_storage(&self, claim: &PersistentVolumeClaim) -> Option<String> {
-        let requested = claim.spec.resources.requests.get("storage")?;
-        let size = format_amount("storage", *requested);
-        Some(match self.storage.class_of(claim) {
-            "" => size,
-            class => format!("{size} of class {class}"),
-        })
-    }
+fn describe_storage(storage: &Storage, claim: &PersistentVolumeClaim) -> Option<String> {
+    let requested = claim.spec.resources.requests.get("storage")?;
+    let size = format_amount("storage", *requested);
+    Some(match storage.class_of(claim) {
+        "" => size,
+        class => format!("{size} of class {class}"),
+    })
 }
 
 fn describe_device_claim(spec: &ResourceClaimSpec) -> String {

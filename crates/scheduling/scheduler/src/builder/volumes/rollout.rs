@@ -7,31 +7,34 @@ use belay_objects::{
 };
 
 use super::attachments::driver_of_class;
-use super::storage::is_for_many_nodes;
-use crate::builder::Builder;
+use super::storage::{Storage, is_for_many_nodes};
 use crate::builder::pod::volume_claim_names;
 
-impl Builder {
-    /// Binds the unbound claims of a placed pod. Returns those claims and their new volumes.
-    pub(crate) fn bind_claims(&mut self, pod: &Pod) -> Vec<Object> {
+impl Storage {
+    /// Binds the unbound claims of a pod that is placed on `node`. Returns those claims and their new volumes.
+    pub(in crate::builder) fn bind_claims(
+        &mut self,
+        pod: &Pod,
+        node: Option<&Meta>,
+    ) -> Vec<Object> {
         let mut objects = Vec::new();
         for name in volume_claim_names(&pod.metadata, &pod.spec) {
             let key = format!("{}/{name}", pod.metadata.namespace);
-            let mut claim = match self.storage.claims.get(&key) {
-                Some(claim) if !self.storage.is_bound(claim) => claim.clone(),
+            let mut claim = match self.claims.get(&key) {
+                Some(claim) if !self.is_bound(claim) => claim.clone(),
                 _ => continue,
             };
 
-            claim.spec.storage_class_name = Some(self.storage.class_of(&claim).to_owned());
+            claim.spec.storage_class_name = Some(self.class_of(&claim).to_owned());
             if claim.spec.volume_name.is_empty() {
-                let volume = self.new_volume(&claim, &pod.spec.node_name);
+                let volume = self.new_volume(&claim, node);
                 claim.spec.volume_name.clone_from(&volume.metadata.name);
                 objects.push(volume.into());
             }
             "Bound".clone_into(&mut claim.status.phase);
 
             objects.push(claim.clone().into());
-            self.storage.claims.insert(key, claim);
+            self.claims.insert(key, claim);
         }
         objects
     }
@@ -39,18 +42,17 @@ impl Builder {
     /// Returns a volume for a claim on `node`, with the topology keys of another volume of its class. If the class has
     /// no volume, the new one is local if the provisioner's name contains `local`, and otherwise zonal unless several
     /// nodes can mount it.
-    fn new_volume(&self, claim: &PersistentVolumeClaim, node: &str) -> PersistentVolume {
-        let class = self.storage.class_of(claim);
+    fn new_volume(&self, claim: &PersistentVolumeClaim, node: Option<&Meta>) -> PersistentVolume {
+        let class = self.class_of(claim);
         let meta = &claim.metadata;
         let name = format!("new-{}.{}", meta.name, meta.namespace);
 
         let sibling = self
-            .storage
             .volumes
             .values()
             .filter(|volume| volume.spec.storage_class_name == class)
             .min_by_key(|volume| &volume.metadata.name);
-        let driver = self.storage.classes.get(class).map_or("", driver_of_class);
+        let driver = self.classes.get(class).map_or("", driver_of_class);
         let mut spec = PersistentVolumeSpec::default();
         let mut topology_keys = Vec::new();
         if let Some(sibling) = sibling {
@@ -69,7 +71,7 @@ impl Builder {
             }
         }
 
-        spec.node_affinity.required = self.same_topology(node, &topology_keys);
+        spec.node_affinity.required = node.and_then(|node| same_topology(node, &topology_keys));
         class.clone_into(&mut spec.storage_class_name);
         spec.claim_ref = Some(ClaimRef {
             namespace: meta.namespace.clone(),
@@ -86,29 +88,27 @@ impl Builder {
             ..PersistentVolume::default()
         }
     }
+}
 
-    /// Returns a selector for the values that `node` has for these labels, or `None` if it has none of them.
-    fn same_topology(&self, node: &str, keys: &[&str]) -> Option<NodeSelector> {
-        let meta = &self.nodes.get(node)?.metadata;
-
-        let mut term = NodeTerm::default();
-        for &key in keys {
-            if let Some(value) = meta.label(key) {
-                term.match_expressions.push(Expression {
-                    key: key.to_owned(),
-                    operator: "In".to_owned(),
-                    values: vec![value.to_owned()],
-                });
-            }
+/// Returns a selector for the values that `node` has for these labels, or `None` if it has none of them.
+fn same_topology(node: &Meta, keys: &[&str]) -> Option<NodeSelector> {
+    let mut term = NodeTerm::default();
+    for &key in keys {
+        if let Some(value) = node.label(key) {
+            term.match_expressions.push(Expression {
+                key: key.to_owned(),
+                operator: "In".to_owned(),
+                values: vec![value.to_owned()],
+            });
         }
-        if term.match_expressions.is_empty() {
-            return None;
-        }
-
-        Some(NodeSelector {
-            node_selector_terms: vec![term],
-        })
     }
+    if term.match_expressions.is_empty() {
+        return None;
+    }
+
+    Some(NodeSelector {
+        node_selector_terms: vec![term],
+    })
 }
 
 /// Returns the node labels that determine where a volume is. Only the first term of its node affinity counts.

@@ -121,7 +121,11 @@ fn failed_list_of_a_kind_that_admission_reads_makes_the_result_unknown() {
     ];
     for (kind, expected) in table {
         let mut builder = Builder::for_evictions();
-        builder.source.failed_lists.push((kind, "forbidden".into()));
+        builder
+            .coverage
+            .source
+            .failed_lists
+            .push((kind, "forbidden".into()));
         builder.add_object(object_of(&pod("apps/v1/ReplicaSet", &json!({}))));
         let unread = unread(
             &builder.clone().finish(now(), <_>::default()),
