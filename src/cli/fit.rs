@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use belay_input::Source;
 use belay_manifests::{Manifests, NewObjects};
 use belay_objects::{FitQuery, Kind, Object, Pod};
-use belay_scheduler::Builder;
 use belay_scheduler::fit::FitReport;
 use belay_scheduler_input::{Input, add_warnings, answer_fit, is_pending};
 use clap::{Args, ValueHint};
@@ -119,7 +118,7 @@ impl FitArgs {
         let mut input = self
             .input
             .read(
-                Builder::default(),
+                Input::from_cluster,
                 &self.connect,
                 &self.belay,
                 &mut on_object,

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use belay_config::PreferencesConfig;
 use belay_devices::Features;
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
-use belay_scheduler::Builder;
 use belay_scheduler_input::Input;
+use belay_input::Cluster;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 
@@ -81,17 +81,18 @@ fn gate(text: &str) -> Result<(String, bool), String> {
 }
 
 impl InputArgs {
-    /// Reads the input that the flags specify into `builder`. Calls `on_object` for each object in the cluster.
+    /// Reads the input that the flags specify. `prepare` is [`Input::from_cluster`] or [`Input::for_evictions`], and
+    /// calls `on_object` for each object in the cluster.
     pub(super) async fn read(
         &self,
-        builder: Builder,
+        prepare: fn(Cluster, &mut dyn FnMut(&Object)) -> anyhow::Result<Input>,
         connect: &ConnectArgs,
         belay: &BelayNamespace,
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Input> {
         let types = self.load_before_cluster()?;
         let cluster = self.source.read(connect, belay).await?;
-        let input = Input::with_builder(builder, cluster, on_object)?;
+        let input = prepare(cluster, on_object)?;
         Ok(self.apply(input, types))
     }
 

@@ -18,7 +18,7 @@ use belay_plan_controller::resource::ConsolidationPlanStatus;
 use belay_plan_report::html;
 use belay_plan_report::plan::{write_screen, write_wide};
 use belay_planner::{plan, savings};
-use belay_scheduler::{Builder, NodePicture};
+use belay_scheduler::NodePicture;
 use belay_scheduler_input::Input;
 use belay_terminal::page::{HumanReadable, Page};
 use serde::Serialize;
@@ -128,7 +128,7 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     } = args
         .input
         .read(
-            Builder::for_evictions(),
+            Input::for_evictions,
             &args.connect,
             &args.belay,
             &mut |_| {},

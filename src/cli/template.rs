@@ -2,7 +2,6 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
-use belay_scheduler::Builder;
 use belay_scheduler::template::{TemplateReport, templates};
 use belay_scheduler_input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 use clap::Args;
@@ -57,7 +56,7 @@ pub(super) async fn compute_report(args: &TemplateArgs) -> anyhow::Result<Templa
         info,
     } = args
         .input
-        .read(Builder::default(), &args.connect, &args.belay, &mut |_| {})
+        .read(Input::from_cluster, &args.connect, &args.belay, &mut |_| {})
         .await?;
     builder.set_saved_nodes(saved_nodes);
 

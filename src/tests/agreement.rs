@@ -14,7 +14,7 @@ use belay_forecast::{
 use belay_input::{Cluster, Progress, Source};
 use belay_messages::Reason;
 use belay_plan::PlanOptions;
-use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
+use belay_scheduler::{NotRecreated, Recreation, recreation_of};
 use belay_testing::TempDir;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ impl Dump {
     }
 
     fn input(&self) -> Input {
-        Input::with_builder(Builder::for_evictions(), self.read(), &mut |_| {}).unwrap()
+        Input::for_evictions(self.read(), &mut |_| {}).unwrap()
     }
 
     /// Returns the variant of the pod's [`Recreation`]. The match fails to compile if a variant is added.

@@ -16,7 +16,6 @@ use belay_config::Config;
 use belay_holds::view::{GroupKind, ScalerKind};
 use belay_input::Cluster;
 use belay_objects::{Kind, Meta, Object, Pod, PodTargets, RelatedKind, ResourceQuota, Workload};
-use belay_scheduler::Builder;
 use belay_scheduler::builder::rejects_another_pod;
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -111,8 +110,7 @@ impl Dump {
         unread.extend(self.unread_admission(&object));
         unread.extend_from_slice(&self.omissions);
 
-        let input =
-            Input::with_builder(Builder::for_evictions(), self.cluster.clone(), &mut |_| {})?;
+        let input = Input::for_evictions(self.cluster.clone(), &mut |_| {})?;
         Ok(ObservedPod {
             budgets: project::removers::budgets(&subset, &budgets),
             controller_is_missing: false,

@@ -82,10 +82,9 @@ impl ForecastInput {
     ) -> anyhow::Result<Self> {
         let related = std::mem::take(&mut cluster.related);
         let mut builder = FactsBuilder::new(&related, cluster.pod_count(), installation, client);
-        let mut input =
-            Input::with_related(Builder::for_evictions(), cluster, &related, &mut |object| {
-                builder.add_object(object);
-            })?;
+        let mut input = Input::with_related(cluster, &related, &mut |object| {
+            builder.add_object(object);
+        })?;
         builder.amend_model(&mut input.builder);
 
         let header = input.info.header.as_ref();

@@ -19,8 +19,11 @@ use super::{Fetcher, get, list_as, read, v1_resource};
 use crate::observed::recreation;
 
 /// The results of the requests.
+#[derive(Default)]
 struct Reads {
-    builder: Builder,
+    kinds: Vec<Kind>,
+    objects: Vec<Object>,
+    stateful_set: Option<Workload>,
     /// What each failed request was for, and its error.
     errors: Vec<(String, kube::Error)>,
 }
@@ -35,10 +38,8 @@ impl Reads {
     ) {
         match read {
             Ok(objects) => {
-                self.builder.mark_read(kind);
-                for object in objects {
-                    self.builder.add_object(object.into());
-                }
+                self.kinds.push(kind);
+                self.objects.extend(objects.into_iter().map(Into::into));
             }
             Err(error) => self.errors.push((what.to_owned(), error)),
         }
@@ -49,19 +50,25 @@ impl Fetcher<'_> {
     /// Returns whether the pod returns after an eviction. A failed request can hide a rejection, so it turns a result
     /// without any problem into `Unknown`.
     pub(super) async fn recreation(&mut self, pod: &Pod) -> Recreation {
-        let mut reads = Reads {
-            builder: Builder::for_evictions(),
-            errors: Vec::new(),
-        };
+        let mut reads = Reads::default();
         if pod.eviction_state().needs_another_node() && !pod.is_task() {
             self.read_admission(pod, &mut reads).await;
         }
-        reads.builder.add_object(pod.clone().into());
+
+        let mut builder = Builder::for_evictions_with(reads.stateful_set);
+        for kind in reads.kinds {
+            builder.mark_read(kind);
+        }
+        for object in reads.objects {
+            builder.add_object(object);
+        }
+        builder.add_object(pod.clone().into());
+
         for (what, error) in &reads.errors {
             self.add_unread(what, error);
         }
 
-        match recreation(reads.builder, &pod.metadata) {
+        match recreation(builder, &pod.metadata) {
             Recreation::Recreated
             | Recreation::Updated {
                 needs_more: false,
@@ -107,13 +114,11 @@ impl Fetcher<'_> {
             );
         }
 
-        if let Some(set) = &set {
-            reads.builder.add_stateful_set(set);
-        }
         if let Some(update) = update {
             let pods = self.pods_of_revision(update.revision).await;
             reads.add(Kind::Pod, "the updated pods of the StatefulSet", pods);
         }
+        reads.stateful_set = set;
     }
 
     /// Lists the pods of a StatefulSet's revision, which show whether an update has failed.

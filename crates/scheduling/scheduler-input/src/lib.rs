@@ -41,30 +41,32 @@ impl Input {
         Self::with_builder(Builder::default(), cluster, on_object)
     }
 
-    /// Like [`Self::from_cluster`], but adds the objects to this builder. A command that evicts pods needs
-    /// [`Builder::for_evictions`].
-    pub fn with_builder(
-        builder: Builder,
+    /// Like [`Self::from_cluster`], for a command that evicts pods. See [`Builder::for_evictions`].
+    pub fn for_evictions(
         mut cluster: Cluster,
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Self> {
         let related = std::mem::take(&mut cluster.related);
-        Self::with_related(builder, cluster, &related, on_object)
+        Self::with_related(cluster, &related, on_object)
     }
 
-    /// Like [`Self::with_builder`], but borrows the related objects, so that `on_object` can use them too.
+    /// Like [`Self::for_evictions`], but borrows the related objects, so that `on_object` can use them too.
     pub fn with_related(
-        mut builder: Builder,
         cluster: Cluster,
         related: &Related,
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Self> {
+        let builder = Builder::for_evictions_with(related.workloads(RelatedKind::StatefulSet));
+        Self::with_builder(builder, cluster, on_object)
+    }
+
+    fn with_builder(
+        mut builder: Builder,
+        cluster: Cluster,
+        on_object: &mut dyn FnMut(&Object),
+    ) -> anyhow::Result<Self> {
         let info = cluster.info.clone();
 
-        // A StatefulSet decides from which template its pods are recreated, so it must precede them.
-        for set in related.workloads(RelatedKind::StatefulSet) {
-            builder.add_stateful_set(&set);
-        }
         cluster.visit_objects(&mut |object| {
             on_object(&object);
             match &*object {

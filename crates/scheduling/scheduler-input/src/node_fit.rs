@@ -137,7 +137,7 @@ pub fn targets(cluster: Cluster, query: &TargetQuery) -> anyhow::Result<Vec<Stri
 
 fn read(mut cluster: Cluster, on_object: &mut dyn FnMut(&Object)) -> anyhow::Result<Input> {
     let related = std::mem::take(&mut cluster.related);
-    Input::with_related(Builder::for_evictions(), cluster, &related, on_object)
+    Input::with_related(cluster, &related, on_object)
 }
 
 fn find_pod(model: &DrainModel, name: &str) -> Option<PodIndex> {

@@ -51,18 +51,12 @@ impl LiveObjects {
     }
 
     pub(super) fn add_to(&self, builder: &mut Builder) {
-        for set in &self.inputs.stateful_sets {
-            builder.add_stateful_set(set);
-        }
         for quota in &self.inputs.quotas {
             builder.add_object(Object::from(quota.clone()));
         }
 
-        // A StatefulSet applies only to the pods that are added after it.
         let pods = std::mem::take(&mut *self.stateful_pods.lock());
-        for pod in pods {
-            builder.add_object(pod);
-        }
+        builder.add_stateful_sets(&self.inputs.stateful_sets, pods);
     }
 }
 

@@ -212,7 +212,7 @@ fn snapshots_of_releases_give_the_same_plan_apart_from_corrections() {
         ),
     ];
     for (text, expected) in table {
-        let input = Input::with_builder(Builder::for_evictions(), read(text), &mut |_| {}).unwrap();
+        let input = Input::for_evictions(read(text), &mut |_| {}).unwrap();
         let cluster = input.builder.finish(input.now, input.options);
         let plan = belay_planner::plan(&cluster, &PlanOptions::default(), &mut || true);
         let excluded = || {

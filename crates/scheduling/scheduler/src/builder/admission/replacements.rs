@@ -1,7 +1,12 @@
 //! Reviews the pods that controllers would create to replace the existing pods.
 //!
-//! A builder from [`Builder::for_evictions`] records the template of each pod that is added. The review consumes the
-//! builder and returns a [`ReviewedBuilder`], so it runs once, and no template can be added or changed afterwards.
+//! The signatures put the steps in order:
+//!
+//! 1. The StatefulSets come first, because they determine the templates of their pods. A builder accepts them only
+//!    [when it is created](Builder::for_evictions_with), or [together with their pods](Builder::add_stateful_sets).
+//! 2. The builder records the template of each pod that is added.
+//! 3. [`Builder::review_replacements`] consumes the builder and returns a [`ReviewedBuilder`]. So the review runs once,
+//!    and no template can be added or changed afterwards.
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +15,7 @@ use std::mem;
 use std::sync::Arc;
 
 use belay_messages::{Reason, ReasonDetail, Warning};
-use belay_objects::{Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
+use belay_objects::{Kind, Meta, Object, Pod, PodSpec, SecurityLevel, Workload};
 
 use super::quota::{Creation, Quotas};
 use super::templates::{Template, Templates, reduced};
@@ -78,38 +83,40 @@ pub(crate) struct ReviewedBuilder {
 }
 
 impl Builder {
-    /// Creates a builder that also retains what the admission of replacement pods reads.
+    /// Creates a builder that also retains what the admission of replacement pods reads. It has no StatefulSets.
     pub fn for_evictions() -> Self {
-        let admission = Admission {
-            templates: Some(Arc::default()),
-            ..Admission::default()
-        };
-        Self {
-            admission,
-            ..Self::default()
+        Self::for_evictions_with([])
+    }
+
+    /// Like [`Self::for_evictions`]. The pending updates of these StatefulSets apply to their pods.
+    pub fn for_evictions_with(stateful_sets: impl IntoIterator<Item = Workload>) -> Self {
+        let mut builder = Self::default();
+        let templates = builder.admission.templates_mut();
+        for set in stateful_sets {
+            templates.updates.add_set(&set);
+        }
+        builder
+    }
+
+    /// Adds StatefulSets that were read later than their pods, and adds those `pods` again, so that the pending updates
+    /// apply to them.
+    pub fn add_stateful_sets(&mut self, sets: &[Workload], pods: Vec<Object>) {
+        for set in sets {
+            self.admission.templates_mut().updates.add_set(set);
+        }
+        for pod in pods {
+            self.add_object(pod);
         }
     }
 
-    /// Adds a StatefulSet. In a builder from [`Self::for_evictions`], its pending update applies to the pods that are
-    /// added afterwards.
-    pub fn add_stateful_set(&mut self, set: &Workload) {
-        if let Some(templates) = &mut self.admission.templates {
-            Arc::make_mut(templates).updates.add_set(set);
-        }
-    }
-
-    /// Records that the replacement of a pod has this spec instead of the pod's. Does nothing unless the builder is
-    /// from [`Self::for_evictions`] and has the pod.
+    /// Records that the replacement of a pod has this spec instead of the pod's. Ignores an unknown or finished pod.
     pub fn set_replacement_spec(&mut self, pod: &Pod, spec: &PodSpec) {
         let Some(index) = self.find_pod(&pod.metadata.namespace, &pod.metadata.name) else {
             return;
         };
-        let Some(templates) = &mut self.admission.templates else {
-            return;
-        };
 
         let newer = Box::new(NewerPod::new(pod, spec));
-        let template = Arc::make_mut(templates).add_with(pod, Some(newer));
+        let template = self.admission.templates_mut().add_with(pod, Some(newer));
         self.pods.make_mut(index).template = Some(template);
     }
 
@@ -215,6 +222,11 @@ impl Reviewer<'_> {
 }
 
 impl Admission {
+    /// Returns the templates for modification. Starts recording templates, unless the builder already does.
+    fn templates_mut(&mut self) -> &mut Templates {
+        Arc::make_mut(self.templates.get_or_insert_default())
+    }
+
     /// Returns why Pod Security admission rejects the replacement. The result is never certain, because the API
     /// server's configuration can exempt the pod.
     fn security_rejection(&self, template: &Template) -> Option<Rejection> {

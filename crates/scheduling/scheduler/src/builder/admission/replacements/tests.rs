@@ -22,10 +22,8 @@ fn containers(cpu: &str) -> Value {
 }
 
 fn verdict(set: Option<Value>, objects: &[Value]) -> String {
-    let mut builder = Builder::for_evictions();
-    if let Some(set) = set {
-        builder.add_stateful_set(&serde_json::from_value(set).unwrap());
-    }
+    let set = set.map(|set| serde_json::from_value(set).unwrap());
+    let mut builder = Builder::for_evictions_with(set);
     for object in objects {
         builder.add_object(object_of(object));
     }
