@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use belay_config::PreferencesConfig;
 use belay_devices::Features;
+use belay_input::Cluster;
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
 use belay_scheduler_input::Input;
-use belay_input::Cluster;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use belay_testing::repository;
 
-use super::sources::{product_crates, sources};
+use super::sources::{crates_in, product_crates, sources};
 
 /// Each module or crate, and those that it imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -133,19 +133,14 @@ fn dependencies(directory: &Path) -> BTreeSet<String> {
         .collect()
 }
 
+fn name_of(directory: &Path) -> String {
+    let manifest = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap();
+    let (_, rest) = manifest.split_once("[package]\nname = \"").unwrap();
+    rest.split('"').next().unwrap().to_owned()
+}
+
 /// Returns the product's crates that depend on a library, directly or through other crates.
 fn dependents(library: &str) -> BTreeSet<String> {
-    let name_of = |directory: &Path| {
-        let manifest = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap();
-        manifest
-            .split("[package]\nname = \"")
-            .nth(1)
-            .unwrap()
-            .split('"')
-            .next()
-            .unwrap()
-            .to_owned()
-    };
     let crates = product_crates();
     let direct = crates
         .iter()
@@ -247,120 +242,100 @@ fn imports_are_found_in_every_form() {
 }
 
 #[test]
-fn crates_do_not_depend_on_what_their_layer_forbids() {
-    const IO: &[&str] = &[
-        "tokio",
-        "kube",
-        "k8s-openapi",
-        "hyper",
-        "belay-resources",
-        "belay-cache",
-    ];
-    for (directory, required, forbidden) in [
-        ("crates/base/kube-rules", "jiff", IO),
-        ("crates/eviction/holds", "belay-kube-rules", IO),
-        ("crates/base/objects", "belay-kube-rules", IO),
-        ("crates/consolidation/plan", "serde", IO),
-        ("crates/scheduling/devices", "belay-objects", IO),
-        ("crates/scheduling/scheduler", "belay-devices", IO),
-        ("crates/consolidation/planner", "belay-packing", IO),
-        ("crates/base/input", "belay-objects", IO),
-        ("crates/consolidation/prices", "belay-input", IO),
-        // Manifests are checked against the schemas of k8s-openapi, which has no client.
+fn each_directory_depends_only_on_earlier_ones() {
+    let mut allowed = BTreeSet::new();
+    for directory in ["base", "scheduling", "eviction", "consolidation"] {
+        let crates = crates_in(&repository().join("crates").join(directory));
+        allowed.extend(crates.iter().map(|path| name_of(path)));
+
+        for path in crates {
+            let forbidden: Vec<_> = dependencies(&path)
+                .into_iter()
+                .filter(|name| name.starts_with("belay") && !allowed.contains(name))
+                .collect();
+            assert!(
+                forbidden.is_empty(),
+                "{} must not depend on {forbidden:?}",
+                path.display()
+            );
+        }
+    }
+}
+
+#[test]
+fn decisions_have_no_client_and_no_runtime() {
+    let with_io: BTreeSet<_> = ["tokio", "kube", "hyper"]
+        .into_iter()
+        .flat_map(dependents)
+        .collect();
+    assert!(with_io.contains("belay-cleanup"), "{with_io:?}");
+
+    let names: Vec<_> = product_crates().iter().map(|path| name_of(path)).collect();
+    for pure in [
+        "belay-busy-rules",
+        "belay-cost-ranking",
+        "belay-execute-steps",
+        "belay-forecast-report",
+        "belay-manifests",
+        "belay-plan-report",
+        "belay-planner",
+        "belay-prices",
+        "webhook-certs",
+    ] {
+        assert!(
+            names.iter().any(|name| name == pure),
+            "{pure} does not exist"
+        );
+        assert!(
+            !with_io.contains(pure),
+            "{pure} or one of its dependencies has a client or a runtime"
+        );
+    }
+}
+
+/// An edit of the scheduler model or of a search must not be able to change a hold.
+#[test]
+fn crates_do_not_depend_on_what_their_role_forbids() {
+    for (name, forbidden) in [
         (
-            "crates/base/manifests",
-            "belay-input",
-            &["tokio", "kube", "hyper", "belay-resources", "belay-cache"],
+            "belay-webhook",
+            &["belay-scheduler", "belay-input", "belay-controllers"][..],
         ),
-        ("crates/eviction/forecast", "belay-holds", IO),
-        ("crates/consolidation/plan-report", "belay-scheduler", IO),
-        ("webhook-certs", "rcgen", IO),
-        (
-            "crates/eviction/resources",
-            "kube",
-            &["belay-cache", "tokio"],
-        ),
-        (
-            "crates/eviction/forecast-input",
-            "belay-forecast",
-            &["belay-controllers", "belay-webhook", "clap"],
-        ),
-        (
-            "crates/eviction/drain",
-            "belay-holds",
-            &["belay-controllers", "belay-webhook", "clap"],
-        ),
-        (
-            "crates/eviction/webhook",
-            "belay-cache",
-            &["belay-controllers"],
-        ),
-        (
-            "crates/eviction/controllers",
-            "belay-cache",
-            &["belay-webhook"],
-        ),
+        ("belay-controllers", &["belay-webhook"]),
+        ("belay-drain", &["belay-controllers", "belay-webhook"]),
+        ("belay-plan-report", &["belay-planner"]),
+        ("belay-cost-controller", &["belay-planner"]),
+    ] {
+        for library in forbidden {
+            let dependents = dependents(library);
+            assert!(dependents.contains("belay"), "{library} does not exist");
+            assert!(
+                !dependents.contains(name),
+                "{name} must not depend on {library}"
+            );
+        }
+    }
+
+    // The end-to-end tests see only the binary, and xtask must build quickly.
+    for (directory, forbidden) in [
         (
             "tests",
-            "kube",
             &[
                 "belay-resources",
-                "belay-cache",
+                "belay-client",
                 "belay-holds",
                 "belay-objects",
                 "belay-scheduler",
-            ],
+            ][..],
         ),
-        ("xtask", "clap", &["belay-e2e", "kube", "tokio"]),
+        ("xtask", &["belay-e2e", "kube", "tokio"]),
     ] {
         let actual = dependencies(&repository().join(directory));
-        assert!(actual.contains(required), "{directory}: {actual:?}");
         for name in forbidden {
             assert!(
                 !actual.contains(*name),
                 "{directory} must not depend on {name}"
             );
         }
-    }
-}
-
-/// An edit of a search heuristic must not be able to change a hold, and should rebuild few crates.
-#[test]
-fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
-    for (library, expected) in [
-        ("belay-planner", "belay belay-controllers"),
-        (
-            "belay-scheduler",
-            "belay belay-cleanup belay-controllers belay-drain belay-forecast belay-inspect belay-planner belay-report",
-        ),
-    ] {
-        assert_eq!(
-            dependents(library)
-                .into_iter()
-                .collect::<Vec<_>>()
-                .join(" "),
-            expected,
-            "{library}"
-        );
-    }
-}
-
-#[test]
-fn webhook_depends_on_neither_manifests_nor_price_files() {
-    for (library, expected) in [
-        (
-            "belay-manifests",
-            "belay belay-cleanup belay-drain belay-inspect",
-        ),
-        ("belay-prices", "belay belay-controllers"),
-    ] {
-        assert_eq!(
-            dependents(library)
-                .into_iter()
-                .collect::<Vec<_>>()
-                .join(" "),
-            expected,
-            "{library}"
-        );
     }
 }

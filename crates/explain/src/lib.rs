@@ -2,6 +2,8 @@
 //!
 //! `fetch` reads a live cluster and `dump` reads files, both into the types of `observed`. The explanations call the
 //! same decision functions as the servers, and change nothing.
+//!
+//! This crate spans the capabilities, so it may depend on every directory.
 
 mod dump;
 mod fetch;

@@ -1,3 +1,7 @@
+//! What all HTML pages share: escaping, the style sheet, and its digest for the Content Security Policy.
+//!
+//! This crate may depend only on `belay-terminal`.
+
 use std::fmt::{self, Write};
 
 use askama::filters::Escaper;

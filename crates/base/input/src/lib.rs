@@ -3,6 +3,8 @@
 //! [`read`] accepts `kubectl` output, cluster dumps, archives of them and snapshots. It returns each object once, sorted
 //! by kind, namespace and name, regardless of file order. Input is streamed one object at a time, so memory use depends
 //! on the retained objects and not on the input size. Unreadable parts are skipped with a warning.
+//!
+//! This crate has no client, and may depend only on `base/`.
 
 mod anonymise;
 mod archive;

@@ -1,7 +1,6 @@
-//! Kubernetes vocabulary shared by `belay-holds` and `belay-scheduler`: plain data types, and rules of other
-//! components that both crates evaluate.
+//! Kubernetes vocabulary, and the rules of other components that Belay evaluates: evictions, scale-downs and operators.
 //!
-//! This crate depends on neither of them. Like them, it uses no client, runtime, clock or randomness.
+//! This crate is pure: it has no client, runtime, clock or randomness. It depends on no other crate of Belay.
 
 pub mod annotations;
 pub mod api_versions;

@@ -2,6 +2,8 @@
 //!
 //! Manifests are read like cluster dumps, except that objects can lack a namespace or name, status is ignored, and
 //! unknown fields and kinds are reported.
+//!
+//! This crate has no client, and may depend only on `base/`.
 
 mod account;
 mod change_set;

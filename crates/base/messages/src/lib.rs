@@ -1,3 +1,7 @@
+//! The reasons and warnings of all commands, and the wording and quoting that their messages share.
+//!
+//! This crate depends on no other crate of Belay.
+
 mod manifest_account;
 mod reason;
 pub mod shell;

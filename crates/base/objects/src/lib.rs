@@ -2,6 +2,8 @@
 //!
 //! All other fields in a dump or an API response are ignored, and a snapshot contains only these fields. Fields are
 //! named and serialized as in the API. A missing or `null` field has its default value.
+//!
+//! This crate may depend only on `belay-kube-rules`.
 
 mod admission;
 mod applied_fields;

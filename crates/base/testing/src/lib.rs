@@ -1,4 +1,6 @@
 //! Helpers for the tests of all crates.
+//!
+//! This crate depends on no other crate of Belay.
 
 #![expect(
     clippy::expect_used,

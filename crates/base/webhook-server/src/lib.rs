@@ -13,6 +13,8 @@
 //!
 //! `accept` accepts connections, `connection` serves one, and `connections` tracks all of them. `request` handles one
 //! request. `head_timer` and `stall_timer` close the connections of clients that send or read too slowly.
+//!
+//! This crate depends on no other crate of Belay.
 
 mod accept;
 mod connection;

@@ -3,6 +3,8 @@
 //! This is a bin packing problem with several resources and bin sizes, which [`solve`] optimizes by large-neighborhood
 //! search. The crate knows no Kubernetes objects. The caller translates a cluster into a [`Problem`], and validates the
 //! resulting steps.
+//!
+//! This crate has no dependencies.
 
 mod amounts;
 mod bound;

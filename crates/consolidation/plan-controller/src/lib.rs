@@ -3,6 +3,9 @@
 //! A new plan is computed when the cluster changes, when the last search was incomplete, or when the passage of time
 //! affects the result. It starts no sooner than `consolidation.interval` after the previous plan finished, unless the
 //! executor requests a new plan because a command has ended.
+//!
+//! This crate also owns that [`resource`]. It may depend on every directory, but not on the controller of `Execute`
+//! mode.
 
 mod autoscaler_status;
 pub mod busy_pods;

@@ -1,4 +1,6 @@
-//! Renders the results of commands as text for a terminal and as HTML. Forecasts also have formats for CI.
+//! Renders a plan as text and HTML.
+//!
+//! This crate may depend on `base/`, `belay-scheduler` and `belay-plan`, but not on the planner.
 
 pub mod html;
 mod money;

@@ -1,6 +1,7 @@
-//! The options and results of a consolidation plan, and the reasons and warnings of all commands.
+//! The options and results of a consolidation plan.
 //!
-//! This crate has no search and no simulation, so the API types, the caches and the reports do not depend on either.
+//! This crate has no search, so the reports do not depend on the planner. It may depend on `base/` and
+//! `belay-scheduler`.
 
 mod autoscaler;
 mod hourly_price;

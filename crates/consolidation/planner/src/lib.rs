@@ -4,6 +4,9 @@
 //! Each lane is searched for sets of nodes that can be removed together. The best set, with at most one replacement
 //! node, becomes the plan's command. Lanes take turns, so that one lane cannot use up the time of the others. The
 //! caller decides before each set whether there is time to simulate it.
+//!
+//! This crate is pure: it has no client, runtime, clock or randomness. It may depend on `belay-plan`, `belay-packing`
+//! and the pure crates of `base/` and `scheduling/`.
 
 mod autoscaler;
 mod balanced;

@@ -1,4 +1,6 @@
 //! Reads instance types and their prices from a price table, or from a file of Karpenter's kwok provider.
+//!
+//! This crate has no client, and may depend only on `base/`.
 
 mod cells;
 mod columns;

@@ -1,7 +1,9 @@
-//! Reads from and writes to the cluster.
+//! The cache from which evictions are decided.
 //!
-//! Data flows one way: [`watch`] → [`project`] → [`cache`], and after a decision [`apply`]. [`populate`] connects the
-//! watches to the caches. [`live`] reads objects from the API server when a cache could be out of date.
+//! Data flows one way: [`populate`] starts the watches, [`project`] reduces each object to a view, and the [`index`]
+//! stores the views. [`live`] reads from the API server if the cache could be out of date.
+//!
+//! This crate never modifies an object. It may depend on `base/`, the configuration and the decisions about evictions.
 
 pub mod held_pod;
 pub mod hold_conditions;

@@ -1,5 +1,7 @@
-//! Belay's control loops. A typical one watches for changes, decides with `belay-holds` and writes through the
-//! applier.
+//! The control loops of holds, handovers, policies and certificates, and the work queue that all controllers use. A
+//! typical loop watches for changes, decides with `belay-holds` and writes through `belay-writes`.
+//!
+//! This crate may depend on `base/`, `scheduling/` and `eviction/`, but not on the webhook.
 
 pub mod certificates;
 pub mod config_check;

@@ -1,7 +1,7 @@
-//! Reads a cluster for the CLI's commands, and applies the webhook's decisions to it.
+//! Applies the webhook's decisions to a cluster's objects, and passes the resulting facts to a forecast.
 //!
-//! [`input`] reads a live cluster, and prepares any cluster for the simulation. [`forecast`] and [`explain`] combine
-//! the objects with the decisions of `belay_holds` and with the simulation. Nothing here writes to a cluster.
+//! This crate never writes to a cluster. It may depend on `base/`, `scheduling/` and `eviction/`, but not on the
+//! servers.
 
 pub mod drain_plan;
 pub mod eviction;

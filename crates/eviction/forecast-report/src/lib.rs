@@ -1,4 +1,6 @@
-//! Text output of `belay forecast`: the verdict, the findings with their fixes, the warnings, and the assumptions.
+//! Renders a forecast as text, Markdown, GitHub annotations and HTML.
+//!
+//! This crate has no client, and may depend on `base/` and `belay-forecast`.
 
 mod findings;
 mod github;

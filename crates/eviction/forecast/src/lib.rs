@@ -5,6 +5,8 @@
 //! so the same input gives the same output.
 //!
 //! [`belay_scheduler::drain`] decides where pods fit. This crate adds time: readiness, grace periods, holds and retries.
+//!
+//! This crate may depend on the pure crates of `base/`, `scheduling/` and `eviction/`.
 
 mod advice;
 mod applications;

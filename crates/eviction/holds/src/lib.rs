@@ -1,4 +1,4 @@
-//! Belay's decisions, as pure functions of the observed cluster state.
+//! The decisions about holds, handovers and the order of a drain, as pure functions of the observed cluster state.
 //!
 //! This crate uses no client, runtime, clock or randomness. Callers project API objects into small [`view`]s and pass
 //! in the time. They receive an admission response (for the webhook) or a list of [`action::Action`]s (for the
@@ -7,6 +7,8 @@
 //! For an eviction, [`eviction::decide`] computes the response from the views. The recorded hold wakes the controller,
 //! and [`handover::reconcile`] returns the writes. For a Restart handover, both get the workload's state from
 //! [`handover::situation`], so they apply the same rule to decide whether a replacement is serving.
+//!
+//! This crate may depend only on `belay-kube-rules` and `belay-messages`.
 
 pub mod action;
 pub mod answer;

@@ -2,6 +2,8 @@
 //! enums, the configuration and a limited number of pool names, never from the names of pods, nodes or workloads.
 //!
 //! The registry appends a period to each help text.
+//!
+//! This crate may depend on `base/` and `belay-holds`. The capabilities in `consolidation/` register their own metrics.
 
 mod certificates;
 mod initial_series;

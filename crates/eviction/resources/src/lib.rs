@@ -1,9 +1,7 @@
-//! Belay's custom resources and configuration file.
+//! The custom resources of evictions: the `HandoverPolicy` that users write, and the `EvictionHold` that shows why a
+//! drain is waiting. `belay crds` generates the chart's CRDs from them.
 //!
-//! Users write a `HandoverPolicy`. Belay writes the `ConsolidationPlan` and the `EvictionHold`s, which show why a
-//! drain is waiting.
-//!
-//! The chart's CRDs are generated from these types (`belay crds`), and a test checks that they match.
+//! This crate has no client, and may depend on `base/` and `belay-holds`.
 
 #[allow(
     clippy::duplicated_attributes,

@@ -1,8 +1,11 @@
-//! Belay's admission handlers. They respond from the cache, read from the API server if the cache may be stale, and never
-//! write on the request path.
+//! The admission handlers for evictions and new pods, and the router to which other capabilities add a [`Handler`]. The
+//! handlers respond from the cache, read from the API server if the cache may be stale, and never write on the request
+//! path.
 //!
 //! Every review that can be parsed gets HTTP 200 with a valid response, even after an internal failure. On any other
 //! response the API server applies `failurePolicy`, and many eviction clients give up on the resulting error.
+//!
+//! This crate may depend on `base/` and `eviction/`, but not on the scheduler model or the controllers.
 
 pub mod binding;
 pub mod canary;

@@ -6,6 +6,8 @@
 //!
 //! [`Applier::perform`] is the entry point. It maps each [`Action`] to an API call, and passes that call to
 //! [`Applier::write`], which applies the limits and checks. The submodules build the patches and the calls.
+//!
+//! This crate may depend on `base/`, `belay-cache` and its dependencies.
 
 mod dry_run;
 mod events;

@@ -16,6 +16,8 @@
 //! - A selector that does not compile makes its claim invalid, even if it would not be evaluated for any device.
 //! - Derived attributes make a claim invalid, and compatibility groups make a pool invalid.
 //! - The search stops at a limit on its steps and on a pod's devices ([`AllocationError::is_limit_reached`]).
+//!
+//! This crate is pure: it has no client, runtime, clock or randomness. It may depend only on `base/`.
 
 mod allocate;
 mod allocation;

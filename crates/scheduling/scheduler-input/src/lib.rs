@@ -1,4 +1,6 @@
-//! Prepares a cluster for the simulation, for `plan`, `fit`, `template`, `forecast` and `explain`.
+//! Reads a live cluster for the CLI, and prepares any cluster for the scheduler model.
+//!
+//! This crate never writes to a cluster. It may depend on `base/` and `scheduling/`.
 
 pub mod advice;
 pub mod karpenter_metrics;

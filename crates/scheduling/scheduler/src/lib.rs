@@ -3,6 +3,8 @@
 //! The input is a list of objects from `belay-objects`. Like `belay-holds`, this crate is pure: it has no client,
 //! runtime, clock or randomness, so the same input gives the same output.
 //!
+//! This crate also owns `belay fit` and `belay template`. It may depend on `base/` and `belay-devices`.
+//!
 //! # Layers
 //!
 //! A top-level module imports only from lower layers, and always from the module that defines the item, not from the

@@ -1,5 +1,8 @@
 //! The deletion cost controller. When the cluster changes, it ranks the nodes in the order in which scale-downs should
-//! empty them. It then sets each pod's `pod-deletion-cost` annotation to the value that `decide::cost` computes.
+//! empty them. It then sets each pod's `pod-deletion-cost` annotation to the value that the ranking computes.
+//!
+//! The crate also owns the [`cache`] of deletion costs, and the handler that sets a cost when a pod is bound
+//! ([`bindings`]). It may depend on `base/`, `eviction/` and the ranking, but not on the planner.
 //!
 //! # Events
 //!

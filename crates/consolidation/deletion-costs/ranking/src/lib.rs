@@ -1,7 +1,7 @@
 //! Deletion costs, which make a scale-down remove pods from the nodes that should be emptied.
 //!
 //! A ReplicaSet sorts its pods when it scales down. Among ready pods, the one with the lowest
-//! `controller.kubernetes.io/pod-deletion-cost` is deleted first ([`removal`] reimplements that sort). Three pure
+//! `controller.kubernetes.io/pod-deletion-cost` is deleted first (`belay_holds::scale_down` has that sort). Three pure
 //! functions decide which values to write:
 //!
 //! 1. [`Occupancy::from_pods`] summarizes the pods on one node.
@@ -24,6 +24,9 @@
 //! without a simulation (`pkg/utils/disruption`, `EvictionCost`; `pkg/controllers/disruption/types.go`, `IsEmpty`).
 //! Every value is therefore within ±[`MAX_COST_MAGNITUDE`], which changes a contribution by less than 0.01. A pod whose
 //! priority is so low that even this would matter gets no value ([`view::LOWEST_PRIORITY`]).
+//!
+//! This crate is pure: it has no client, runtime, clock or randomness. It may depend on `belay-holds` and its
+//! dependencies.
 
 pub mod cluster;
 mod encoding;

@@ -10,6 +10,9 @@
 //!    (`choose`), and records that command before it changes anything.
 //!
 //! If steering is enabled, a second loop (`drain`) evicts and steers the pods of the running commands.
+//!
+//! The crate also owns the admission handler for [`steering`]. It may depend on every directory. Only `belay-cleanup`
+//! and the binary depend on it.
 
 mod basis;
 mod choose;

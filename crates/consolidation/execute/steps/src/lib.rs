@@ -5,6 +5,9 @@
 //! the observed nodes, NodeClaims and pods, and the time. Each step is recorded before it is performed, so a leader can
 //! crash after any write and the next leader resumes or undoes the command. Belay's taints and labels are also removed
 //! from objects that no record covers.
+//!
+//! This crate is pure: it has no client, runtime, clock or randomness. It may depend on `belay-holds` and its
+//! dependencies.
 
 mod action;
 mod begin;

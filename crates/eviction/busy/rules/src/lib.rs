@@ -8,6 +8,9 @@
 //! - The response to an eviction request ([`eviction::decide`]), for eviction clients that do not read hints.
 //!
 //! A *recovery rule* ([`WaitFor`]) protects a ready pod while other pods or volumes recover. It only holds evictions.
+//!
+//! This crate is pure: it has no client, runtime, clock or randomness. It may depend on `belay-holds` and its
+//! dependencies.
 
 pub mod create;
 mod describe;

@@ -1,7 +1,6 @@
 //! Tests for the self-probe endpoint.
 
 use belay_holds::probe::{ANNOTATION, POD, Reply, Verdict};
-use tower::ServiceExt as _;
 
 use super::*;
 
