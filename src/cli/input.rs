@@ -80,12 +80,14 @@ fn gate(text: &str) -> Result<(String, bool), String> {
     Ok((name.trim().to_owned(), is_on))
 }
 
+/// [`Input::from_cluster`] or [`Input::for_evictions`].
+type Prepare = fn(Cluster, &mut dyn FnMut(&Object)) -> anyhow::Result<Input>;
+
 impl InputArgs {
-    /// Reads the input that the flags specify. `prepare` is [`Input::from_cluster`] or [`Input::for_evictions`], and
-    /// calls `on_object` for each object in the cluster.
+    /// Reads the input that the flags specify. `prepare` calls `on_object` for each object in the cluster.
     pub(super) async fn read(
         &self,
-        prepare: fn(Cluster, &mut dyn FnMut(&Object)) -> anyhow::Result<Input>,
+        prepare: Prepare,
         connect: &ConnectArgs,
         belay: &BelayNamespace,
         on_object: &mut dyn FnMut(&Object),

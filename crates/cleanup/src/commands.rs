@@ -11,8 +11,7 @@ use parking_lot::Mutex;
 use super::lists::list_all;
 use super::report::Cleaned;
 use super::{PASSES, is_retryable, read_error};
-use belay_client::call::read;
-use belay_client::call::{ApplyError, with_timeout};
+use belay_client::call::{ApplyError, read, with_timeout};
 use belay_client::clock::Clock;
 use belay_client::connection::{node_claims, nodes};
 use belay_client::rate::TokenBucket;
@@ -20,8 +19,7 @@ use belay_execute_controller::live::{
     check_replacement_pods, claim_view, node_view, nominated_pods, recorded_state,
 };
 use belay_execute_controller::writes::{perform, perform_in_order, target};
-use belay_plan_controller::resource::ConsolidationPlan;
-use belay_plan_controller::resource::{NAME, OBJECT};
+use belay_plan_controller::resource::{ConsolidationPlan, NAME, OBJECT};
 
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {

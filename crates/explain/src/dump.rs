@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
 use belay_cache::settings::Settings;
-use belay_cache::subset;
 use belay_cache::subset::PodSubset;
-use belay_cache::{populate, project};
+use belay_cache::{populate, project, subset};
 use belay_client::clock::Clock;
 use belay_client::watch::Sink as _;
 use belay_cost_controller::options::{empty_cluster, ranking_options};
+use belay_cost_controller::project as cost_view;
 
 use belay_config::Config;
 use belay_holds::view::{GroupKind, ScalerKind};
@@ -187,35 +187,24 @@ impl Dump {
         let mut cluster = empty_cluster(costs);
 
         for set in related.workloads(RelatedKind::ReplicaSet) {
-            cluster.put_set(belay_cost_controller::project::set(&(&set).into()));
+            cluster.put_set(cost_view::set(&(&set).into()));
         }
         for set in related.workloads(RelatedKind::ReplicationController) {
-            cluster
-                .put_set(belay_cost_controller::project::replication_controller(&(&set).into()).0);
+            cluster.put_set(cost_view::replication_controller(&(&set).into()).0);
         }
         for deployment in related.workloads(RelatedKind::Deployment) {
-            cluster.put_deployment(belay_cost_controller::project::deployment(
-                &(&deployment).into(),
-            ));
+            cluster.put_deployment(cost_view::deployment(&(&deployment).into()));
         }
 
         let objects = self.cluster.clone();
         objects.for_each_object(&mut |object| match object {
-            Object::Node(node) => {
-                cluster.put_node(belay_cost_controller::project::node(&(&*node).into(), now))
-            }
+            Object::Node(node) => cluster.put_node(cost_view::node(&(&*node).into(), now)),
             Object::Pod(pod) => {
                 let subset = PodSubset::with_restarts(&pod);
-                cluster.put_pod(
-                    belay_cost_controller::project::pod(&subset, &exclusions, now),
-                    now,
-                );
+                cluster.put_pod(cost_view::pod(&subset, &exclusions, now), now);
             }
             Object::PodDisruptionBudget(budget) => {
-                cluster.put_budget(belay_cost_controller::project::budget(
-                    &subset::budget(&budget),
-                    now,
-                ));
+                cluster.put_budget(cost_view::budget(&subset::budget(&budget), now));
             }
             _ => {}
         })?;
@@ -227,9 +216,9 @@ impl Dump {
             // The controller watches Karpenter's kinds without a type, so that is what its projections take.
             let untyped: DynamicObject = serde_json::from_value(serde_json::to_value(&object)?)?;
             if object.kind() == Kind::NodeClaim {
-                cluster.put_claim(belay_cost_controller::project::claim(&untyped));
+                cluster.put_claim(cost_view::claim(&untyped));
             } else {
-                let pool = belay_cost_controller::project::pool(&untyped);
+                let pool = cost_view::pool(&untyped);
                 cluster.put_pool(&pool.name, pool.never_consolidates);
             }
         }

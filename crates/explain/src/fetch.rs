@@ -9,14 +9,13 @@ use anyhow::{Context as _, bail};
 use belay_busy_rules::{BusyPod, Rule};
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
 use belay_cache::live::pods::{LiveFacts, LiveReader};
-use belay_cache::populate;
-use belay_cache::project;
 use belay_cache::project::autoscaler::scaled_object_kind;
 use belay_cache::settings::Settings;
 use belay_cache::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
     ReplicationControllerSubset,
 };
+use belay_cache::{populate, project};
 use belay_client::call::read;
 use belay_client::clock::Clock;
 use belay_client::connection::describe;
@@ -25,6 +24,7 @@ use belay_client::watch::Sink;
 use belay_client::watch::discovery::{Resources, look_up};
 use belay_config::{Config, Consolidation, ConsolidationMode};
 use belay_cost_controller::options::{empty_cluster, ranking_options};
+use belay_cost_controller::project as cost_view;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
@@ -225,16 +225,13 @@ pub(super) async fn cluster(
     let mut cluster = empty_cluster(costs);
 
     for node in list_required::<NodeSubset>(client, "nodes").await? {
-        cluster.put_node(belay_cost_controller::project::node(&node, now));
+        cluster.put_node(cost_view::node(&node, now));
     }
     for set in list_required::<ReplicaSetSubset>(client, "ReplicaSets").await? {
-        cluster.put_set(belay_cost_controller::project::set(&set));
+        cluster.put_set(cost_view::set(&set));
     }
     for pod in list_required::<PodSubset>(client, "pods").await? {
-        cluster.put_pod(
-            belay_cost_controller::project::pod(&pod, &exclusions, now),
-            now,
-        );
+        cluster.put_pod(cost_view::pod(&pod, &exclusions, now), now);
     }
 
     let mut unread = load_optional_kinds(client, &mut cluster, now).await;
@@ -265,7 +262,7 @@ async fn load_optional_kinds(
     match list_paged(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
         Ok(sets) => {
             for set in &sets {
-                cluster.put_set(belay_cost_controller::project::replication_controller(set).0);
+                cluster.put_set(cost_view::replication_controller(set).0);
             }
         }
         Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
@@ -273,7 +270,7 @@ async fn load_optional_kinds(
     match list_paged(&Api::<DeploymentSubset>::all(client.clone())).await {
         Ok(deployments) => {
             for deployment in &deployments {
-                cluster.put_deployment(belay_cost_controller::project::deployment(deployment));
+                cluster.put_deployment(cost_view::deployment(deployment));
             }
         }
         Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
@@ -281,7 +278,7 @@ async fn load_optional_kinds(
     match list_paged(&Api::<PodDisruptionBudget>::all(client.clone())).await {
         Ok(budgets) => {
             for budget in &budgets {
-                cluster.put_budget(belay_cost_controller::project::budget(budget, now));
+                cluster.put_budget(cost_view::budget(budget, now));
             }
         }
         Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
@@ -290,14 +287,14 @@ async fn load_optional_kinds(
     match list_karpenter(client, "NodeClaim").await {
         Ok(claims) => {
             for claim in &claims {
-                cluster.put_claim(belay_cost_controller::project::claim(claim));
+                cluster.put_claim(cost_view::claim(claim));
             }
         }
         Err(problem) => unread.push(format!("NodeClaims: {problem}")),
     }
     match list_karpenter(client, "NodePool").await {
         Ok(pools) => {
-            for pool in pools.iter().map(belay_cost_controller::project::pool) {
+            for pool in pools.iter().map(cost_view::pool) {
                 cluster.put_pool(&pool.name, pool.never_consolidates);
             }
         }
@@ -318,7 +315,7 @@ async fn load_plans(
     let api = Api::all_with(client.clone(), &ApiResource::from_gvk(&kind));
 
     for plan in list_paged(&api).await? {
-        if let Some(nodes) = belay_cost_controller::project::plan(&plan, config) {
+        if let Some(nodes) = cost_view::plan(&plan, config) {
             cluster.put_plan(&nodes.0, now);
         }
     }

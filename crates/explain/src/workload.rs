@@ -12,9 +12,8 @@ use belay_holds::policy::{
 use belay_holds::policy_status::{Condition, conditions, evidence};
 use belay_holds::pre_stop;
 use belay_holds::removers::{PodFacts, budget_denial};
-use belay_holds::view::WorkloadKind;
 use belay_holds::view::hold::HoldView;
-use belay_holds::view::{AutoscalerView, DeploymentView, Strategy};
+use belay_holds::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
 use belay_terminal::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
 use schemars::JsonSchema;

@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use belay_messages::wording::counted;
-use belay_messages::wording::{MAX_SHOWN, list_at_most, with_omitted};
+use belay_messages::wording::{MAX_SHOWN, counted, list_at_most, with_omitted};
 use belay_messages::{Unread, Warning};
 
 use super::page::{Page, Row};

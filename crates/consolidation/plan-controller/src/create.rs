@@ -1,12 +1,10 @@
 //! Creates the ConsolidationPlan.
 
-use crate::resource::ConsolidationPlan;
-use crate::resource::{NAME, OBJECT};
+use crate::resource::{ConsolidationPlan, NAME, OBJECT};
 use k8s_openapi::Resource as _;
 use kube::{Api, Client};
 
-use belay_client::call::belay_post_params;
-use belay_client::call::{ApplyError, with_timeout};
+use belay_client::call::{ApplyError, belay_post_params, with_timeout};
 use belay_writes::Applier;
 
 /// Returns the ConsolidationPlan, and creates it first if it does not exist.

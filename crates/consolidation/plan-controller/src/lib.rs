@@ -31,16 +31,15 @@ use std::time::{Duration, Instant};
 
 use crate::exclusions::namespace_exclusions;
 use crate::metrics::PlanMetrics;
-use crate::resource::ConsolidationPlan;
-use crate::resource::{NAME, Published};
+use crate::resource::{ConsolidationPlan, NAME, Published};
 use arc_swap::ArcSwap;
 use belay_cache::settings::Settings;
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
 use belay_client::watch as watches;
-use belay_client::watch::WatchMetrics;
-use belay_client::watch::{Health, Sink};
+use belay_client::watch::{Health, Sink, WatchMetrics};
 use belay_config::{Consolidation, ConsolidationMode};
+use belay_controllers::ControlLoop;
 use belay_input::karpenter_metrics;
 use belay_plan::{Plan, PlanOptions, PoolSummary};
 use belay_planner::{next_change_time, plan, savings, summarize_pools};
@@ -130,7 +129,7 @@ impl PlanOutcome {
 
 impl Controller {
     /// Runs until `stop` is cancelled.
-    pub fn run(self, stop: CancellationToken) -> belay_controllers::ControlLoop {
+    pub fn run(self, stop: CancellationToken) -> ControlLoop {
         Box::pin(async move {
             let mut leadership = self.leadership.changes();
             while wait_for_leadership(&mut leadership, &stop).await {

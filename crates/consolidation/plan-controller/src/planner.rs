@@ -13,6 +13,7 @@ use belay_client::lease::Leadership;
 use belay_client::tasks::{Tasks, lower_thread_priority};
 use belay_client::watch::{Health, Watches};
 use belay_config::Consolidation;
+use belay_controllers::ControlLoop;
 use belay_input::InputInfo;
 use belay_objects::{Kind, Object, Options, SettingStyle};
 use belay_scheduler::Builder;
@@ -243,7 +244,7 @@ impl Planner {
         namespace: String,
         leadership: Arc<Leadership>,
         stop: CancellationToken,
-    ) -> belay_controllers::ControlLoop {
+    ) -> ControlLoop {
         Box::pin(async move {
             let mut leadership_changes = leadership.changes();
             while wait_for_leadership(&mut leadership_changes, &stop).await {

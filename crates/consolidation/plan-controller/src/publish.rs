@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::create::ensure;
-use crate::resource::ConsolidationPlan;
-use crate::resource::{NAME, OBJECT, Published};
+use crate::resource::{ConsolidationPlan, NAME, OBJECT, Published};
 use belay_client::call::{ApplyError, belay_patch_params, with_timeout};
 use belay_holds::action::{Event, Reference};
 use belay_plan::KeptBy;

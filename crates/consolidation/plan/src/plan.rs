@@ -5,8 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::hourly_price::HourlyPrice;
-use belay_messages::Reason;
-use belay_messages::Unread;
+use belay_messages::{Reason, Unread};
 
 /// Consolidation plan: which nodes can be removed, and what blocks the others.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

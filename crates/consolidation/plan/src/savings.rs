@@ -7,8 +7,7 @@ use crate::autoscaler::AutoscalerVerdict;
 use crate::hourly_price::HourlyPrice;
 use crate::plan::Move;
 use crate::prices::Prices;
-use belay_messages::Reason;
-use belay_messages::Warning;
+use belay_messages::{Reason, Warning};
 use belay_scheduler::model::PriceSource;
 
 /// How much the cluster could save, how to get there, and what blocks further savings.

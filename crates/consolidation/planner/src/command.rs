@@ -5,8 +5,7 @@ use std::cmp::{Ordering, Reverse};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::Cluster;
 use belay_scheduler::new_node::price::{self, NoReplacement, Replacement};
-use belay_scheduler::scheduler::Search;
-use belay_scheduler::scheduler::{Failure, Fit, Place, Simulator};
+use belay_scheduler::scheduler::{Failure, Fit, Place, Search, Simulator};
 
 use super::balanced;
 use super::context::PlanContext;

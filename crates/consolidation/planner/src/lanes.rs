@@ -12,8 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_plan::Coverage;
 use belay_scheduler::ids::PoolId;
 use belay_scheduler::model::PoolKind;
-use belay_scheduler::scheduler::Search;
-use belay_scheduler::scheduler::Simulator;
+use belay_scheduler::scheduler::{Search, Simulator};
 
 use super::command::{Command, Refusal};
 use super::context::PlanContext;

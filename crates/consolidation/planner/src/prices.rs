@@ -7,9 +7,8 @@ use belay_messages::{Warning, WarningReason};
 use belay_objects::sizes::Size;
 use belay_objects::{InstanceType, Setting};
 use belay_plan::Prices;
-use belay_scheduler::model::PriceSource;
 use belay_scheduler::model::prices::{self, Location, ON_DEMAND, SPOT, SPOT_SHARE, list};
-use belay_scheduler::model::{Cluster, Node};
+use belay_scheduler::model::{Cluster, Node, PriceSource};
 
 /// An hourly price per core in USD that is well above that of any built-in type, including those with GPUs.
 const MAX_PRICE_PER_CORE: f64 = 3.0;

@@ -38,9 +38,8 @@ use crate::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ServiceSubset,
 };
 use belay_client::clock::Clock;
-use belay_client::watch::discovery;
 use belay_client::watch::discovery::{Resources, WatchedKind};
-use belay_client::watch::{Health, Sink, Watches};
+use belay_client::watch::{Health, Sink, Watches, discovery};
 
 /// The enabled capabilities, which determine the kinds that a server watches.
 pub struct WatchNeeds {

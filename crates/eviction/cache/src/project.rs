@@ -29,15 +29,14 @@ use belay_holds::policy::{
     DEFAULT_MAX_DETACHED_PODS, DEFAULT_PRE_STOP_SECONDS, HANDOVER_ANNOTATION, Mode, OnFailure,
     PolicyView, Settings, stateful_set_annotation_error,
 };
-use belay_holds::view::ObjectRef;
 use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef,
 };
 use belay_holds::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_holds::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption,
-    ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
+    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, ObjectRef, PodPhase, PodView,
+    Preemption, ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
 };
 use belay_kube_rules::annotations::{DEPLOYMENT_REVISION, ROLLOUT_REVISION};
 use belay_kube_rules::managers::{Manager, Owner};

@@ -6,8 +6,7 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_client::call::read;
-use belay_client::call::{belay_patch_params, with_custom_timeout, with_timeout};
+use belay_client::call::{belay_patch_params, read, with_custom_timeout, with_timeout};
 use belay_client::connection::nodes;
 use belay_client::paging::read_pages;
 use belay_forecast::WorkloadId;

@@ -20,17 +20,16 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::drain;
 use crate::drain::{Drain, LocalHoldState};
 use crate::evictors::{self, Evictor};
 use crate::handover::awaited::Awaited;
 use crate::handover::{Situation, Workload, default_policy, method, scale, situation, step, wait};
-use crate::node_removal;
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
 };
 use crate::view::{PodPhase, PodView, Strategy};
+use crate::{drain, node_removal};
 use belay_kube_rules::Moment;
 
 /// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.

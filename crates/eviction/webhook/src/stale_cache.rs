@@ -5,8 +5,7 @@ use belay_client::connection::RECONNECTED_WITHIN;
 use belay_holds::answer::{Allowed, Answer as Decided, Held};
 use belay_holds::hold;
 use belay_holds::hold::UNRECORDED_GRACE;
-use belay_holds::hold::stale_cache::STALE_CACHE_GRACE;
-use belay_holds::hold::stale_cache::{self, PodProtection};
+use belay_holds::hold::stale_cache::{self, PodProtection, STALE_CACHE_GRACE};
 use belay_holds::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_holds::view::{PodView, Strategy};
 use jiff::Timestamp;
@@ -14,13 +13,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::Handlers;
 use super::memory::StaleSince;
-use belay_cache::held_pod;
 use belay_cache::index::{WorkloadKey, derive_workload_name};
 use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;
 use belay_cache::populate::HOLDS_WATCH;
-use belay_cache::project;
 use belay_cache::settings::Settings;
+use belay_cache::{held_pod, project};
 
 // Holds that wait for the cache must outlast the recovery.
 const _: () = assert!(RECONNECTED_WITHIN.as_secs() < STALE_CACHE_GRACE.as_secs());

@@ -16,9 +16,8 @@ use serde_json::{Value, json};
 use super::recorder::{Entry, Operation};
 use super::*;
 use belay_cache::index::{IndexSink, ObservedNode, Policy};
-use belay_cache::project;
 use belay_cache::subset::{NodeSubset, PodSubset};
-use belay_cache::testing;
+use belay_cache::{project, testing};
 use belay_client::watch::Sink as _;
 
 /// The endpoint of another capability.

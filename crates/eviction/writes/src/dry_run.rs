@@ -10,8 +10,7 @@ use super::pods::try_held_pod;
 use super::surges::surge_patch;
 use super::{Applier, describe_pod, scaler_display_name};
 use belay_cache::held_pod;
-use belay_client::call::patch_params_for;
-use belay_client::call::{ApplyError, FIELD_MANAGER, with_timeout};
+use belay_client::call::{ApplyError, FIELD_MANAGER, patch_params_for, with_timeout};
 
 impl Applier {
     /// Sends an action from [`belay_holds::policy_status::trial`] through authorization and admission, without storing

@@ -8,8 +8,7 @@ use kube::Client;
 use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
 use tokio::sync::mpsc;
 
-use belay_client::call::result_label;
-use belay_client::call::with_timeout;
+use belay_client::call::{result_label, with_timeout};
 use belay_client::rate::TokenBucket;
 use belay_metrics::Metrics;
 

@@ -40,10 +40,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use belay_cache::held_pod;
-use belay_client::call::ApplyError;
-use belay_client::call::result_label;
-use belay_client::call::{FIELD_MANAGER, belay_patch_params, with_timeout};
-use belay_client::call::{delete_params_for_uid, delete_params_if_unchanged, patch_params_for};
+use belay_client::call::{
+    ApplyError, FIELD_MANAGER, belay_patch_params, delete_params_for_uid,
+    delete_params_if_unchanged, patch_params_for, result_label, with_timeout,
+};
 use belay_client::lease::Leadership;
 use belay_client::rate::TokenBucket;
 use belay_client::tasks::Tasks;

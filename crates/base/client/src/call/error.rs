@@ -93,6 +93,7 @@ impl ApplyError {
     }
 
     /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.
+    #[must_use]
     pub fn during_upgrade(self) -> Self {
         match self {
             Self::Forbidden { object, message }

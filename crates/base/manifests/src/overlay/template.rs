@@ -6,8 +6,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_kube_rules::annotations::PRE_STOP_SECONDS;
-use belay_kube_rules::annotations::{DELETION_COST, REPLACEMENT_FINISHED, VPA_MARKS};
+use belay_kube_rules::annotations::{
+    DELETION_COST, PRE_STOP_SECONDS, REPLACEMENT_FINISHED, VPA_MARKS,
+};
 use belay_kube_rules::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_kube_rules::pre_stop::own_grace_period;
 use belay_kube_rules::taints::{NOT_READY, UNREACHABLE};

@@ -34,8 +34,7 @@ use belay_cache::subset::PodSubset;
 use belay_client::tasks::without_blocking;
 use belay_client::watch::Health;
 use belay_webhook::Handlers;
-use belay_webhook::pods::has_annotation_capacity;
-use belay_webhook::pods::{add_to_metadata, encode};
+use belay_webhook::pods::{add_to_metadata, encode, has_annotation_capacity};
 use belay_webhook::review::{AdmissionResponse, Request};
 
 /// The path for pod bindings.

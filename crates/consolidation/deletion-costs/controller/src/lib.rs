@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::metrics::CostMetrics;
+use belay_controllers::ControlLoop;
 use belay_cost_ranking::cluster::{NamespacedName, ReconcileOutcome};
 use belay_cost_ranking::{Write, write};
 use belay_holds::ownership::Removals;
@@ -44,9 +45,8 @@ use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
 use belay_client::rate::TokenBucket;
 use belay_client::watch::{Health, synced};
-use belay_controllers::queue;
 use belay_controllers::queue::{Failures, PendingWrites, RETRY, Reconciler};
-use belay_controllers::{OwnPod, Shared};
+use belay_controllers::{OwnPod, Shared, queue};
 
 /// Minimum interval between rankings. It batches related changes, such as the bindings of one scale-up.
 ///
@@ -162,7 +162,7 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub fn run(self, stop: CancellationToken) -> belay_controllers::ControlLoop {
+    pub fn run(self, stop: CancellationToken) -> ControlLoop {
         Box::pin(async move {
             let leadership = Arc::clone(&self.shared.leadership);
             let health = self.health.clone();

@@ -11,6 +11,7 @@ use belay_cost_ranking::{Options, SetKind, SetView};
 use belay_holds::action::Event;
 use belay_holds::ownership::MANAGED_ANNOTATION as MANAGED;
 use belay_holds::view::cost::COST_ANNOTATION as COST;
+use belay_writes::testing::leading_applier;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
@@ -150,11 +151,8 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
-    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
-        &api,
-        Resources::default(),
-        Some("belay-controller-0"),
-    );
+    let (applier, leadership, metrics) =
+        leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let config = testing::config("deletionCost: {enabled: true}");
     let shared = Shared {
         client: api.client.clone(),

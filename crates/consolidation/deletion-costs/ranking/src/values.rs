@@ -11,9 +11,7 @@ use super::nodes::Nodes;
 use super::ranking::Ranking;
 use super::spread::{self, Member, NodePosition};
 use super::view::{LOWEST_PRIORITY, NodeFacts, Options, SetView, SkipReason};
-use belay_holds::view::cost::CostOwner;
-use belay_holds::view::cost::CostPod;
-use belay_holds::view::cost::{HELD_POD_COST, MAX_COST_MAGNITUDE};
+use belay_holds::view::cost::{CostOwner, CostPod, HELD_POD_COST, MAX_COST_MAGNITUDE};
 
 /// The cluster state that values depend on.
 #[derive(Clone, Copy, Debug)]

@@ -37,6 +37,7 @@ use crate::metrics::CommandMetrics;
 use belay_client::call::{ApplyError, belay_patch_params};
 use belay_client::clock::Clock;
 use belay_config::{Consolidation, ConsolidationMode};
+use belay_controllers::ControlLoop;
 use belay_execute_steps::{
     Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step,
 };
@@ -45,8 +46,7 @@ use belay_plan::PlanOptions;
 use belay_plan_controller::create::ensure;
 use belay_plan_controller::execution::RefusedNodePool;
 use belay_plan_controller::options::plan_options;
-use belay_plan_controller::resource::ConsolidationPlan;
-use belay_plan_controller::resource::{NAME, OBJECT};
+use belay_plan_controller::resource::{ConsolidationPlan, NAME, OBJECT};
 use belay_planner::NextStep;
 use kube::Api;
 use kube::api::Patch;
@@ -163,7 +163,7 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled. It can stop between any two writes, because the next leader resumes the command.
-    pub fn run(mut self, stop: CancellationToken) -> belay_controllers::ControlLoop {
+    pub fn run(mut self, stop: CancellationToken) -> ControlLoop {
         Box::pin(async move {
             let drain_loop = DrainLoop {
                 shared: self.shared.clone(),

@@ -13,8 +13,7 @@ use kube::{Api, Client};
 use serde::Deserialize;
 
 use crate::live::live_pods;
-use belay_client::call::{ApplyError, with_timeout};
-use belay_client::call::{get_as, read};
+use belay_client::call::{ApplyError, get_as, read, with_timeout};
 
 /// The objects that decide the admission and the template of the replacements for some pods.
 #[derive(Default)]

@@ -16,8 +16,10 @@ use kube::api::{DeleteParams, DynamicObject, Patch};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use belay_client::call::{ApplyError, belay_patch_params, delete_params_if_unchanged};
-use belay_client::call::{belay_post_params, delete_params_for_uid};
+use belay_client::call::{
+    ApplyError, belay_patch_params, belay_post_params, delete_params_for_uid,
+    delete_params_if_unchanged,
+};
 use belay_client::connection::{node_claims, nodes};
 use belay_plan_controller::execution::status_patch;
 use belay_plan_controller::resource::ConsolidationPlan;

@@ -6,8 +6,7 @@ use belay_messages::Reason;
 use belay_plan::{AutoscalerVerdict, PlanOptions};
 use belay_scheduler::ids::NodeId;
 use belay_scheduler::model::{Cluster, PoolKind};
-use belay_scheduler::scheduler::Search;
-use belay_scheduler::scheduler::{PlacementLimits, Simulator};
+use belay_scheduler::scheduler::{PlacementLimits, Search, Simulator};
 
 use super::NodeResults;
 use super::run::TargetSearch;

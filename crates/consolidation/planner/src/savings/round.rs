@@ -5,8 +5,7 @@
 use belay_plan::{MinSavings, PlanOptions};
 use belay_scheduler::model::Cluster;
 use belay_scheduler::node_set::NodeSet;
-use belay_scheduler::scheduler::Search;
-use belay_scheduler::scheduler::{PlacementLimits, Simulator};
+use belay_scheduler::scheduler::{PlacementLimits, Search, Simulator};
 
 use crate::budget::{BudgetQuery, Budgets, EMPTY, Horizon, UNDERUTILIZED};
 use crate::candidate::Candidate;

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 
 use belay_messages::{Reason, WarningReason};
 use belay_objects::SettingStyle;
-use belay_plan::MinSavings;
-use belay_plan::{HourlyPrice, PlanVerdict};
+use belay_plan::{HourlyPrice, MinSavings, PlanVerdict};
 use belay_scheduler::scheduler::Search;
 use belay_scheduler::testing::{Scene, now};
 use proptest::prelude::*;

@@ -1,8 +1,7 @@
 //! Properties that hold for any cluster.
 
 use belay_plan::{Coverage, Plan, PlanOptions};
-use belay_scheduler::scheduler::Simulator;
-use belay_scheduler::scheduler::{Destinations, Search};
+use belay_scheduler::scheduler::{Destinations, Search, Simulator};
 use belay_scheduler::testing::Scene;
 use proptest::prelude::*;
 use serde_json::{Value, json};

@@ -11,9 +11,9 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_busy_rules::State;
-use belay_busy_rules::reconcile;
 use belay_busy_rules::reconcile::{ControllerMemory, Input, NodeDrain, Plan};
+use belay_busy_rules::{State, reconcile};
+use belay_controllers::ControlLoop;
 use belay_holds::action::Action;
 use belay_holds::ownership::MANAGED_ANNOTATION;
 use belay_holds::view::hold::HoldStatus;
@@ -31,11 +31,9 @@ use belay_client::call::{ApplyError, with_timeout};
 use belay_client::clock::Clock;
 use belay_client::watch::{settled, synced};
 use belay_config::RuleSelector;
-use belay_controllers::queue;
 use belay_controllers::queue::{PendingWrites, RETRY, Reconciler};
-use belay_controllers::uncached;
 use belay_controllers::uncached::UncachedPod;
-use belay_controllers::{OwnPod, Shared};
+use belay_controllers::{OwnPod, Shared, queue, uncached};
 
 /// Requeue delay for a pod whose rule's inputs cannot be watched. The watch retries every few seconds and enqueues the
 /// pod when it recovers.
@@ -85,7 +83,7 @@ struct Decision {
 
 impl Controller {
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub fn run(self, stop: CancellationToken) -> belay_controllers::ControlLoop {
+    pub fn run(self, stop: CancellationToken) -> ControlLoop {
         Box::pin(async move {
             let leadership = Arc::clone(&self.shared.leadership);
             let health: Vec<_> = self

@@ -34,16 +34,15 @@ use super::time::saturating_add;
 use belay_holds::answer::{Allowed, Answer, Held, format_time};
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
 use belay_holds::eviction::busy::{Decision, PassReason, ReplicaMemory, Step};
-use belay_holds::evictors;
 use belay_holds::evictors::Evictor;
 use belay_holds::hold::{Request, Rules, UNRECORDED_GRACE};
-use belay_holds::node_removal;
 use belay_holds::node_removal::client_deadline;
 use belay_holds::policy::evictor_matches;
 use belay_holds::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline,
 };
 use belay_holds::view::{GroupKind, PodPhase};
+use belay_holds::{evictors, node_removal};
 use belay_kube_rules::Moment;
 
 /// Upper bound on the time that the controller takes to mark a busy pod. It normally takes seconds.

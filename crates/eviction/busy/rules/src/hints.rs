@@ -18,8 +18,7 @@ use super::objects::BusyPod;
 use super::rule::{AutoscalerHint, HintSwitches};
 use super::time::saturating_add;
 use belay_holds::ownership::{Holder, Key, Record, holder};
-use belay_holds::view::cost::HELD_POD_COST;
-use belay_holds::view::cost::parse_cost;
+use belay_holds::view::cost::{HELD_POD_COST, parse_cost};
 use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
 use belay_kube_rules::labels::{BUSY_LABEL, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
 

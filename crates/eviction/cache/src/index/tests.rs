@@ -14,10 +14,9 @@ use proptest::sample::select;
 use serde_json::json;
 
 use super::*;
-use crate::project;
 use crate::project::autoscaler::Autoscaler;
 use crate::subset::DeploymentSubset;
-use crate::testing;
+use crate::{project, testing};
 use belay_client::watch::Sink;
 
 #[derive(Clone, Debug)]

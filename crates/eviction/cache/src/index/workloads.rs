@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use belay_busy_rules::Rule;
 use belay_config::DefaultPolicy;
-use belay_holds::handover::Workload;
-use belay_holds::handover::last_pod;
+use belay_holds::handover::{Workload, last_pod};
 use belay_holds::hold::Facts;
 use belay_holds::policy::{
     BudgetEffect, PolicyView, Protection, Trigger, evictor_matches, protection,

@@ -16,8 +16,7 @@ use kube::{Api, Client};
 use super::permissions::unless_forbidden;
 use super::placement::PodPlacement;
 use crate::project::node_claim::{Launch, node_claim};
-use belay_client::call::{ApplyError, with_timeout};
-use belay_client::call::{get_as, read};
+use belay_client::call::{ApplyError, get_as, read, with_timeout};
 use belay_client::connection::{node_claims, nodes};
 
 /// The most nodes that one check considers. If there are more, the pod is assumed to be able to use one of them.

@@ -3,8 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_holds::view::GroupKind;
-use belay_holds::view::{AutoscalerView, ScalerKind, WorkloadKind, surge};
+use belay_holds::view::{AutoscalerView, GroupKind, ScalerKind, WorkloadKind, surge};
 use belay_kube_rules::annotations::{KEDA_PAUSED, KEDA_PAUSED_REPLICAS};
 use belay_kube_rules::api_versions::APPS_V1;
 use belay_objects::{Scaler, ScalerSpec};

@@ -8,6 +8,7 @@ use super::*;
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::discovery::Resources;
 use belay_testing::TempDir;
+use belay_writes::testing::leading_applier;
 
 const ENTRY: &str = "eviction.hold.belay.dev";
 
@@ -37,8 +38,7 @@ impl Fixture {
             }
         })
         .await;
-        let (applier, leadership, metrics) =
-            belay_writes::testing::leading_applier(&api, Resources::default(), None);
+        let (applier, leadership, metrics) = leading_applier(&api, Resources::default(), None);
         let names = |name: &str| name.to_owned();
         let controller = Controller {
             client: api.client.clone(),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use belay_holds::lifecycle;
 use belay_holds::view::hold::{HoldReason, hold_name};
+use belay_writes::testing::leading_applier;
 use jiff::SignedDuration;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -12,9 +13,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use belay_cache::index::{BusyPodSink, Index, IndexSink, Policy, PolicyTarget};
-use belay_cache::project;
 use belay_cache::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
-use belay_cache::testing;
+use belay_cache::{project, testing};
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::Sink as _;
 
@@ -146,8 +146,7 @@ async fn fixture(pod: Value) -> Fixture {
     let (rules, _) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
     let resources = api.resources(&[]).await;
-    let (applier, leadership, metrics) =
-        belay_writes::testing::leading_applier(&api, resources.clone(), None);
+    let (applier, leadership, metrics) = leading_applier(&api, resources.clone(), None);
     let shared = Shared {
         client: api.client.clone(),
         index,

@@ -5,14 +5,14 @@ mod surge;
 use arc_swap::ArcSwap;
 use belay_holds::view::surge::{SURGE_ANNOTATION, render};
 use belay_holds::view::{ObjectRef, ScalerKind};
+use belay_writes::testing::leading_applier;
 use serde_json::{Value, json};
 
 use super::*;
 use belay_cache::index::{AutoscalerSink, Index, IndexSink};
-use belay_cache::project;
 use belay_cache::settings::Settings;
 use belay_cache::subset::{DeploymentSubset, ReplicaSetSubset};
-use belay_cache::testing;
+use belay_cache::{project, testing};
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::Sink as _;
 
@@ -44,8 +44,7 @@ struct Fixture {
 async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Fixture {
     let api = ApiServer::start(respond).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
-    let (applier, leadership, metrics) =
-        belay_writes::testing::leading_applier(&api, api.resources(&[]).await, None);
+    let (applier, leadership, metrics) = leading_applier(&api, api.resources(&[]).await, None);
     let shared = Shared {
         client: api.client.clone(),
         index: index.clone(),

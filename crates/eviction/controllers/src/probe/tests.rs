@@ -1,6 +1,7 @@
 //! Tests single probes against a mock API server with configurable webhook reachability.
 
 use belay_holds::probe::{ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, echo};
+use belay_writes::testing::leading_applier;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -75,11 +76,8 @@ async fn fixture() -> Fixture {
     }));
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
-    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
-        &api,
-        Resources::default(),
-        Some("belay-controller-0"),
-    );
+    let (applier, leadership, metrics) =
+        leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let own_pod = OwnPod {
         namespace: "belay-system".into(),
         name: "belay-controller-0".into(),

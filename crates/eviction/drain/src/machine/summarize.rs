@@ -3,8 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use belay_forecast::Estimate;
-use belay_forecast::NodeSelection;
+use belay_forecast::{Estimate, NodeSelection};
 use belay_forecast_input::drain_plan::DrainQuery;
 use belay_messages::wording::list_at_most;
 use jiff::Timestamp;

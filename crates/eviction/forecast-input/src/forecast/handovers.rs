@@ -6,9 +6,8 @@ use std::collections::btree_map::Entry;
 
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, Policy, PolicyTarget, WorkloadKey};
 use belay_cache::project::autoscaler::Autoscaler;
-use belay_cache::subset;
 use belay_cache::subset::{PodSubset, ReplicaSetSubset};
-use belay_cache::{populate, project};
+use belay_cache::{populate, project, subset};
 use belay_client::watch::Sink as _;
 use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_holds::answer::{Allowed, Answer};

@@ -6,8 +6,7 @@ use belay_scheduler::drain::{Admission, DrainState, PodIndex};
 
 use super::{Description, Findings, Occurrences, SHORTAGES};
 use crate::estimates::{ExpectedOutage, Timing};
-use crate::facts::OnlyCopy;
-use crate::facts::{Storage, Workload};
+use crate::facts::{OnlyCopy, Storage, Workload};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 use crate::report::{Course, Estimate, Finding, FindingReason, Impact, ReadyPods, Severity};

@@ -8,8 +8,7 @@ use belay_objects::IntOrText;
 use belay_scheduler::drain::{Budget, BudgetCounts, BudgetIndex, PodIndex, Scale};
 
 use super::Inventory;
-use crate::facts::HandoverFacts;
-use crate::facts::WorkloadKind;
+use crate::facts::{HandoverFacts, WorkloadKind};
 
 /// The numbers of a budget's pods in the input.
 #[derive(Clone, Copy, Default)]

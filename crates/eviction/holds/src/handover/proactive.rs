@@ -28,8 +28,9 @@ use crate::answer::format_time;
 use crate::drain::is_unrequested;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Settings, Trigger};
-use crate::view::hold::deadline;
-use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, deadline,
+};
 use crate::view::{PodView, Strategy};
 
 /// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the

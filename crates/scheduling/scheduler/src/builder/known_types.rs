@@ -23,9 +23,8 @@ use super::prices::{FixedPrices, NodePrice, label_price, node_prices, offerings}
 use super::source::NodeSource;
 use super::{Purpose, reported_types};
 use crate::ids::{IdVec, PoolId};
-use crate::model::Pool;
 use crate::model::prices::{self, PriceInfo};
-use crate::model::provider_labels;
+use crate::model::{Pool, provider_labels};
 use crate::names::Names;
 use allocatable::Estimator;
 use reported_resources::ReportedResources;

@@ -9,11 +9,10 @@ use belay_objects::Preferences;
 
 use super::rules::Rules;
 use crate::ids::{GroupId, PodId};
-use crate::model::Cluster;
 use crate::model::expression::Expression;
 use crate::model::requirement::Requirements;
 use crate::model::shape::{NodeTerm, Shape};
-use crate::model::topology;
+use crate::model::{Cluster, topology};
 use crate::node_set::NodeSet;
 
 /// A pod's constraints at one stage of relaxation.

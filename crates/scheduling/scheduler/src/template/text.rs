@@ -1,8 +1,8 @@
 //! Text output of `belay template`. The free capacity of each new node comes first, then the pods that use the rest.
 
-use crate::template::shared_text;
 use crate::template::{
     NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+    shared_text,
 };
 use belay_messages::Warning;
 

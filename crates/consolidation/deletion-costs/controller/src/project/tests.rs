@@ -5,8 +5,7 @@ mod objects;
 use belay_cost_ranking::cluster::Labels;
 use belay_holds::hold::Rules;
 use belay_holds::view::PodPhase;
-use belay_holds::view::cost::PodHold;
-use belay_holds::view::cost::{CostOwner, CostPod, Readiness};
+use belay_holds::view::cost::{CostOwner, CostPod, PodHold, Readiness};
 use belay_kube_rules::annotations::SAFE_TO_EVICT;
 use serde_json::{Value, json};
 

@@ -8,11 +8,9 @@ use super::pods::KnownPod;
 use super::{AssumedPod, Cluster, NamespacedName, name_of};
 use crate::ranking::Ranking;
 use crate::values::{at_bind, spread_over};
-use crate::view::bound_to;
-use crate::view::{LOWEST_PRIORITY, NodeFacts, SetView};
+use crate::view::{LOWEST_PRIORITY, NodeFacts, SetView, bound_to};
 use belay_holds::scale_down;
-use belay_holds::view::cost::CostOwner;
-use belay_holds::view::cost::CostPod;
+use belay_holds::view::cost::{CostOwner, CostPod};
 
 impl Cluster {
     /// Returns every pod that needs a write.

@@ -3,8 +3,7 @@
 use super::*;
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, Record};
-use belay_holds::view::cost::CostOwner;
-use belay_holds::view::cost::{COST_ANNOTATION, HELD_POD_COST, parse_cost};
+use belay_holds::view::cost::{COST_ANNOTATION, CostOwner, HELD_POD_COST, parse_cost};
 
 #[test]
 fn value_is_parsed_like_kubernetes() {

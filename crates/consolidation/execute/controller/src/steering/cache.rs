@@ -8,8 +8,7 @@ use kube::Api;
 use kube::runtime::watcher;
 
 use belay_client::watch::{Health, Sink, Watches};
-use belay_plan_controller::resource::ConsolidationPlan;
-use belay_plan_controller::resource::NAME;
+use belay_plan_controller::resource::{ConsolidationPlan, NAME};
 
 /// The steered workloads, and the health of the watch that updates them.
 pub struct SteeringCache {

@@ -4,8 +4,7 @@ use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
 use belay_client::clock::Clock;
-use belay_client::watch::Health;
-use belay_client::watch::WatchMetrics;
+use belay_client::watch::{Health, WatchMetrics};
 use std::sync::Arc;
 
 use belay_config::testing;

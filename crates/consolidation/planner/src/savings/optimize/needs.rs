@@ -10,9 +10,8 @@ use belay_scheduler::new_node::{NewNode, host_name};
 use belay_scheduler::scheduler::{PodRequirements, levels};
 
 use crate::context::PlanContext;
-use crate::removal;
 use crate::savings::launch::MAX_TYPES;
-use crate::{NodeClaimNeeds, node_claim};
+use crate::{NodeClaimNeeds, node_claim, removal};
 
 /// Returns the needs of a node with these pods. The planned instance type comes first. Unless a pod has volumes, it is
 /// followed by alternatives that cost at most `max_price`. Returns `None` if Karpenter's rules do not allow the pods on

@@ -14,8 +14,7 @@ use belay_scheduler::model::requirement::Requirement;
 use belay_scheduler::model::{Cluster, Pod, PoolKind, Resource};
 use belay_scheduler::names::Name;
 use belay_scheduler::node_set::NodeSet;
-use belay_scheduler::scheduler::{Destinations, Isolation};
-use belay_scheduler::scheduler::{Level, Replay, levels, required_level};
+use belay_scheduler::scheduler::{Destinations, Isolation, Level, Replay, levels, required_level};
 
 use super::filters::{self, NewNodeNeeds};
 use super::groups::{self, Groups};

@@ -9,8 +9,7 @@ use belay_plan::PlanOptions;
 use belay_scheduler::ids::{GroupId, NodeId, PodId};
 use belay_scheduler::model::topology::Rules;
 use belay_scheduler::model::{Cluster, Resource};
-use belay_scheduler::scheduler::Replay;
-use belay_scheduler::scheduler::{Destinations, Isolation};
+use belay_scheduler::scheduler::{Destinations, Isolation, Replay};
 
 use super::{Replicas, Workload, spans_nodes, workload};
 use crate::savings::launch::Steps;

@@ -3,15 +3,15 @@
 use arc_swap::ArcSwap;
 use belay_holds::view::GroupKind;
 use belay_holds::view::hold::{HoldReason, hold_name};
+use belay_writes::testing::leading_applier;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
 use belay_cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink};
-use belay_cache::project;
 use belay_cache::settings::Settings;
 use belay_cache::subset::PodSubset;
-use belay_cache::testing;
+use belay_cache::{project, testing};
 use belay_client::testing::{ApiServer, RecordedRequest, Reply};
 use belay_client::watch::{Health, Sink as _};
 
@@ -143,11 +143,8 @@ async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -
     ));
     let (rules, rule_selectors) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
-    let (applier, leadership, metrics) = belay_writes::testing::leading_applier(
-        &api,
-        api.resources(&[("ci.example", "Runner")]).await,
-        None,
-    );
+    let (applier, leadership, metrics) =
+        leading_applier(&api, api.resources(&[("ci.example", "Runner")]).await, None);
     let shared = Shared {
         client: api.client.clone(),
         index,

@@ -40,11 +40,10 @@ use crate::time::{earliest, saturating_add};
 use belay_holds::action::{Action, Event};
 use belay_holds::answer::format_time;
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
-use belay_holds::history;
-use belay_holds::node_removal;
 use belay_holds::node_removal::client_deadline;
 use belay_holds::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use belay_holds::view::{GroupKind, ObjectRef};
+use belay_holds::{history, node_removal};
 
 /// How long after its first request the hold of an existing pod is kept if no rule selects the pod. At first, the
 /// rule's pod watch may only be lagging behind the watch of all pods. Later, the pod's labels or the rules must have

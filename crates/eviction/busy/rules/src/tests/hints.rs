@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use crate::hints;
 use crate::hints::{HintState, desired};
 use crate::testing::all_hints;
-use crate::{AutoscalerHint, HintSwitches};
+use crate::{AutoscalerHint, HintSwitches, hints};
 use belay_holds::ownership::Key;
 use belay_kube_rules::annotations::DELETION_COST;
 use belay_testing::after;

@@ -6,9 +6,8 @@ use jiff::SignedDuration;
 use serde_json::{Value as Json, json};
 
 use crate::expression::EvaluationError;
-use crate::members::Condition;
 use crate::members::Condition::{NeedsSameNode, NotReady, Ready, Terminating, Unscheduled};
-use crate::members::Member;
+use crate::members::{Condition, Member};
 use crate::testing::{Scene, rule_of};
 use crate::{OwnerRule, Related, RelatedRule, RuleSpec, State, StateReason, WaitFor};
 use belay_holds::view::GroupKind;

@@ -11,10 +11,8 @@ use crate::consent;
 use crate::event::WaitMessage;
 use crate::machine::context::Context;
 use crate::machine::departures::PodDecision;
-use crate::machine::health;
-use crate::machine::overdue;
 use crate::machine::pause::{Flow, Pause};
-use crate::machine::peers;
+use crate::machine::{health, overdue, peers};
 use crate::progress::Record;
 
 /// The decisions of one step, by what follows from them.

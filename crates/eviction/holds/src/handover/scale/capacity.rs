@@ -10,8 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::scale_target::ScaleTarget;
 use crate::handover::awaited::{Awaited, check_rolled_out};
-use crate::handover::situation;
-use crate::handover::{LivePod, Workload, min_ready};
+use crate::handover::{LivePod, Workload, min_ready, situation};
 use crate::view::PodView;
 use crate::view::cost::Readiness;
 use crate::view::surge::SurgeRecord;

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 
 use super::super::*;
-use crate::cluster;
 use crate::testing::{node, pod, set};
-use crate::{Input, Pass, RankingHistory, bind_annotations, pass_with_history, write};
+use crate::{Input, Pass, RankingHistory, bind_annotations, cluster, pass_with_history, write};
 use belay_holds::action::Action;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record, Removals};
 use belay_holds::view::PodPhase;
-use belay_holds::view::cost::COST_ANNOTATION;
-use belay_holds::view::cost::{CostOwner, Readiness};
+use belay_holds::view::cost::{COST_ANNOTATION, CostOwner, Readiness};
 use belay_testing::START;
 
 pub(super) const PAUSE_PERIOD: SignedDuration = SignedDuration::from_mins(10);

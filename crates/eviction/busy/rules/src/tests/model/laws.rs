@@ -6,9 +6,8 @@ use jiff::Timestamp;
 
 use super::World;
 use super::controller::WriteOutcome;
-use crate::hints;
 use crate::hints::{BUSY_SINCE, HintState, desired};
-use crate::{BusyPod, State};
+use crate::{BusyPod, State, hints};
 use belay_holds::ownership::{Holder, Key, MANAGED_ANNOTATION, Record, holder};
 use belay_testing::after;
 

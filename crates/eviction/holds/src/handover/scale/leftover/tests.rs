@@ -1,7 +1,6 @@
 use super::*;
-use crate::view::ObjectRef;
-use crate::view::ScalerKind;
 use crate::view::surge::SurgeRecord;
+use crate::view::{ObjectRef, ScalerKind};
 use belay_testing::START;
 
 fn raised_autoscaler(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
