@@ -419,6 +419,34 @@ fn rare_yaml_is_read_as_kubectl_reads_it() {
 }
 
 #[test]
+fn integers_can_have_every_form_that_kubectl_accepts() {
+    for (text, expected) in [("0x10", 16), ("1_000", 1000), ("+1", 1), ("-1_0", -10)] {
+        let pod = format!(
+            "apiVersion: v1\nkind: Pod\nmetadata: {{name: a}}\nspec: {{priority: {text}}}\n"
+        );
+        let (objects, _) = read_bytes("f", pod.as_bytes()).unwrap();
+        assert!(
+            matches!(&objects[0], Object::Pod(pod) if pod.spec.priority == expected),
+            "{text}"
+        );
+    }
+
+    let budget =
+        crate::yaml::to_value("maxUnavailable: +1", crate::yaml::RepeatedField::IsError).unwrap();
+    assert_eq!(budget, json!({"maxUnavailable": 1}));
+}
+
+#[test]
+fn error_for_a_time_quotes_no_part_of_it() {
+    let node = "apiVersion: v1\nkind: Node\nmetadata: {name: a, creationTimestamp: Qsecret}\n";
+    let error = read_bytes("f", node.as_bytes()).unwrap_err().to_string();
+    assert!(
+        error.contains("expected a time") && !error.contains('Q'),
+        "{error}"
+    );
+}
+
+#[test]
 fn compact_list_can_exceed_the_limit_of_one_object() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "a".repeat(1 << 20)});
     let secrets = format!("{secret},").repeat(66);

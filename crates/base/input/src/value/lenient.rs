@@ -61,10 +61,20 @@ fn to_invalid_field(start: &Path, rest: &serde_path_to_error::Path, message: &st
         }
     }
 
-    InvalidField {
-        path,
-        problem: without_rust_terms(&without_value(message)).replace(['\n', '\r'], " "),
-    }
+    // The errors of the time library quote parts of the value.
+    let problem = if matches!(path.0.last(), Some(Step::Key(key)) if is_time_field(key)) {
+        "invalid value, expected a time such as 2026-11-30T14:00:00Z".to_owned()
+    } else {
+        without_rust_terms(&without_value(message)).replace(['\n', '\r'], " ")
+    };
+    InvalidField { path, problem }
+}
+
+/// Follows the API's naming conventions, as in `creationTimestamp`, `startTime` and `startedAt`.
+fn is_time_field(key: &str) -> bool {
+    ["Timestamp", "Time", "At"]
+        .iter()
+        .any(|suffix| key.ends_with(suffix))
 }
 
 /// A deserializer that converts between strings and other scalars, as a YAML parser does if it knows the target type.
@@ -82,11 +92,12 @@ impl<'a> Lenient<'a> {
 
     /// Converts a string of digits, or a number without a fraction. Rancher's support bundles write `1e+09`.
     fn to_integer(self) -> Option<i64> {
-        let text = self.value.as_str().unwrap_or_default();
-        // `010` is octal in the YAML 1.1 that kubectl uses.
-        let radix = if text.starts_with('0') { 8 } else { 10 };
-        if let Ok(integer) = i64::from_str_radix(text, radix) {
-            return Some(integer);
+        // In the YAML 1.1 that kubectl uses, `010` is octal, and underscores can group digits.
+        if let Value::String(text) = self.value {
+            let radix = if text.starts_with('0') { 8 } else { 10 };
+            if let Ok(integer) = i64::from_str_radix(&text.replace('_', ""), radix) {
+                return Some(integer);
+            }
         }
         self.value
             .as_i64()

@@ -305,14 +305,24 @@ fn depth_of(value: &Value) -> usize {
     1 + deepest.unwrap_or(0)
 }
 
-/// Returns the value of an unquoted scalar. A number remains a string unless JSON prints it the same way, so no text is
-/// lost. A field that needs a number or a boolean converts the string.
+/// Returns the value of an unquoted scalar. A number remains a string if JSON prints it differently and a label could
+/// have that text. A field that needs a number or a boolean converts the string.
 fn resolve(text: String) -> Value {
     match text.as_str() {
         "" | "~" | "null" | "Null" | "NULL" => return Value::Null,
         "true" => return Value::Bool(true),
         "false" => return Value::Bool(false),
         _ => {}
+    }
+
+    // These are integers in every version of YAML, so every tool quotes such a string.
+    let integer = match text.strip_prefix("0x") {
+        Some(digits) => i64::from_str_radix(digits, 16).ok(),
+        None if text.starts_with('+') => text.parse().ok(),
+        None => None,
+    };
+    if let Some(integer) = integer {
+        return integer.into();
     }
 
     if text.starts_with(|first: char| first.is_ascii_digit() || first == '-')
