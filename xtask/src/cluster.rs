@@ -14,7 +14,7 @@ use crate::workspace::{self, BELAY_BIN};
 /// A command that runs a cluster.
 #[derive(Subcommand)]
 pub enum Command {
-    /// Drain a node without Belay, with `belay drain` and with Belay installed, and count the failed requests.
+    /// Drain a node with kubectl, without Belay and with its default policy, and count the failed requests.
     Demo(DemoArgs),
     /// Test install, drains, upgrade and uninstall on an existing cluster, and count the failed requests.
     ///
@@ -35,7 +35,7 @@ pub struct DemoArgs {
     #[arg(long)]
     pub keep: bool,
     /// Use this cluster instead of starting one. The demo cordons the node that runs its pod during each drain. It evicts
-    /// only its own pods, so it omits `belay drain`.
+    /// only its own pods, and protects only its own namespace.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// A Belay image that the cluster can pull. Required with --kubeconfig, unless Belay is already installed.

@@ -1,8 +1,8 @@
-//! `cargo xtask demo`: drains a node without Belay, with `belay drain` and with Belay installed, while a client counts
+//! `cargo xtask demo`: drains a node with kubectl, without Belay and with its default policy, while a client counts
 //! failed requests.
 //!
 //! The demo prints what happens to the nodes, the pods and the drain. It succeeds only if requests fail without
-//! Belay and none fail with it.
+//! Belay, and none fail once the pod was created under the default policy.
 
 mod narrator;
 mod requests;
@@ -26,13 +26,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The Deployment that is drained.
 const WORKLOAD: &str = "web";
 
-/// The command that drains the node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum DrainCommand {
-    Kubectl,
-    Belay,
-}
-
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
     println!(
         "Belay demo: a node is drained without Belay and with it. The node runs a single-replica"
@@ -51,65 +44,49 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
     environment.create_workload().await?;
 
     println!("\n1. Without Belay\n");
-    let without_belay = run_drain(environment, DrainCommand::Kubectl).await?;
-    println!("\n   {without_belay}\n");
-
-    println!("2. With belay drain, and nothing installed\n");
-    if environment.is_local() {
-        let with_command = run_drain(environment, DrainCommand::Belay).await?;
-        println!("\n   {with_command}\n");
-        ensure!(
-            with_command.failed == 0,
-            "{} requests failed during belay drain",
-            with_command.failed
-        );
-    } else {
-        println!("   Skipped, because belay drain would also evict your own pods from the node.\n");
-    }
-
-    environment.install_belay().await?;
-    environment.protect().await?;
-
-    println!("\n3. With kubectl drain, and Belay installed\n");
-    let with_belay = run_drain(environment, DrainCommand::Kubectl).await?;
-    println!("\n   {with_belay}\n");
-
+    let without_belay = run_drain(environment).await?;
     ensure!(
         without_belay.failed > 0,
         "no request failed during the drain without Belay, so there is nothing to compare"
     );
+
+    environment.protect().await?;
+
+    println!("\n2. With Belay. The pod is older than Belay, so it has no preStop sleep yet.\n");
+    let first = run_drain(environment).await?;
+
+    println!("3. With Belay, and a pod to which the webhook added the sleep\n");
+    let second = run_drain(environment).await?;
+
     ensure!(
-        with_belay.failed == 0,
-        "{} requests failed although Belay held the drain",
-        with_belay.failed
+        first.held > 0 && second.held > 0,
+        "Belay did not hold the eviction in both drains"
     );
     ensure!(
-        with_belay.held > 0,
-        "Belay did not hold any eviction during the drain"
+        first.failed < without_belay.failed && second.failed == 0,
+        "too many requests failed although Belay held the drains"
     );
     println!(
-        "The same drain: {} failed requests without Belay, 0 with it.",
-        without_belay.failed
+        "Failed requests: {} without Belay, {} in the first drain with it, and 0 in the next.",
+        without_belay.failed, first.failed
     );
     Ok(())
 }
 
 /// Runs one drain, and prints its events as they happen.
-async fn run_drain(environment: &Environment, command: DrainCommand) -> anyhow::Result<Tally> {
+async fn run_drain(environment: &Environment) -> anyhow::Result<Tally> {
     let evicted_pod = environment.ready_pod().await?;
     let requests = environment.requests().await?;
     requests.wait_for_responses().await?;
-    let mut narrator = Narrator::start(environment, &evicted_pod, command).await?;
-    let drain = match command {
-        DrainCommand::Kubectl => environment.kubectl_drain(&evicted_pod.node).await?,
-        DrainCommand::Belay => environment.belay_drain(&evicted_pod.node).await?,
-    };
+    let mut narrator = Narrator::start(environment, &evicted_pod).await?;
+    let drain = environment.kubectl_drain(&evicted_pod.node).await?;
     let result =
         tokio::time::timeout(DRAIN_TIMEOUT, watch(environment, &mut narrator, &drain)).await;
     environment.uncordon(&evicted_pod.node).await?;
     result.context("the drain timed out")??;
     let mut tally = requests.stop().await;
     tally.held = narrator.held();
+    println!("\n   {tally}\n");
     Ok(tally)
 }
 

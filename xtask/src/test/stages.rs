@@ -339,7 +339,6 @@ pub(super) static STAGES: &[Stage] = &[
     suite("plan", Tier::Default, &["plan::"], [1, 2]),
     suite("handover", Tier::Extended, &["handover::"], [1, 4]).needs(&[Need::KedaCrd]),
     suite("drain", Tier::Extended, &["drain::"], [1, 6]).subject(&[
-        "README.md",
         "crates/eviction/drain/",
         "docs/examples/drain-role.yaml",
         "docs/examples/shop.yaml",

@@ -9,12 +9,10 @@ use kube::ResourceExt as _;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::DrainCommand;
 use super::stage::{Environment, WorkloadState};
 
 /// The state that was already reported, so that each change is printed once.
 pub(super) struct Narrator {
-    command: DrainCommand,
     started: Instant,
     use_color: bool,
     reported_lines: usize,
@@ -54,11 +52,9 @@ impl Narrator {
     pub(super) async fn start(
         environment: &Environment,
         evicted_pod: &PodInfo,
-        command: DrainCommand,
     ) -> anyhow::Result<Self> {
         let state = environment.observe().await?;
         let narrator = Self {
-            command,
             started: Instant::now(),
             use_color: std::io::stdout().is_terminal(),
             reported_lines: 0,
@@ -85,14 +81,7 @@ impl Narrator {
             ),
         );
         let node = &evicted_pod.node;
-        match command {
-            DrainCommand::Kubectl => {
-                narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}"));
-            }
-            DrainCommand::Belay => {
-                narrator.print_event(Actor::Belay, &format!("belay drain {node} --yes"));
-            }
-        }
+        narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}"));
         Ok(narrator)
     }
 
@@ -118,11 +107,7 @@ impl Narrator {
     /// Reports new output of the drain.
     pub(super) fn report_drain_output(&mut self, lines: &[Line]) {
         for line in lines.iter().skip(self.reported_lines) {
-            if self.command == DrainCommand::Belay {
-                if !line.text.is_empty() {
-                    self.print_event(Actor::Belay, &line.text);
-                }
-            } else if let Some((_, denial)) = line.text.split_once("denied the request: ") {
+            if let Some((_, denial)) = line.text.split_once("denied the request: ") {
                 self.held += 1;
                 // kubectl repeats the denial every five seconds. Print it only when it changes.
                 if self.last_denial != denial {
@@ -144,11 +129,7 @@ impl Narrator {
     pub(super) fn report_changes(&mut self, state: &WorkloadState) {
         for pod in &state.pods {
             let is_detached = pod.pod.labels().contains_key("belay.dev/detached");
-            // `belay drain` reports its own handovers.
-            if is_detached
-                && self.command == DrainCommand::Kubectl
-                && self.detached_pods.insert(pod.name.clone())
-            {
+            if is_detached && self.detached_pods.insert(pod.name.clone()) {
                 let message = format!(
                     "detached {}: it keeps serving, and its ReplicaSet replaces it",
                     pod.name

@@ -17,7 +17,10 @@ use tokio::runtime::Runtime;
 use super::requests::{Proxied, RATE, Requests};
 use super::{DemoArgs, WORKLOAD};
 use crate::tools::{self, BELAY_NAMESPACE, Tools};
-use crate::web::{self, AVAILABLE_WITHIN, PRE_STOP, STARTS_IN};
+use crate::web::{self, AVAILABLE_WITHIN, STARTS_IN};
+
+/// The label that applies the default policy to one namespace.
+const PROTECT: &str = "belay.dev/protect=true";
 
 /// The cluster, namespace and tools that the demo uses.
 pub(super) struct Environment {
@@ -76,7 +79,7 @@ impl Environment {
         let cluster = Cluster::start(Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
-            // Without taints, the nodes also run the README's example.
+            // Without taints, the nodes also run the quick start's example.
             namespace
                 .nodes_with(2, &json!({"spec": {"taints": []}}))
                 .await?;
@@ -136,7 +139,7 @@ impl Environment {
         }
     }
 
-    pub(super) fn is_local(&self) -> bool {
+    fn is_local(&self) -> bool {
         matches!(self.kind, ClusterKind::Local { .. })
     }
 
@@ -158,7 +161,7 @@ impl Environment {
     /// Creates the Deployment and its Service, and waits until the Deployment is available.
     pub(super) async fn create_workload(&self) -> anyhow::Result<()> {
         println!(
-            "Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s."
+            "Creating a single-replica Deployment without hooks or annotations. Its pod is ready after {STARTS_IN} s."
         );
         match &self.kind {
             ClusterKind::Local { namespace, .. } => {
@@ -166,7 +169,6 @@ impl Environment {
                 let web = namespace
                     .web(WORKLOAD)
                     .ready_after(startup_time)
-                    .pre_stop(i64::from(PRE_STOP))
                     .create()
                     .await?;
                 web.available(AVAILABLE_WITHIN).await?;
@@ -176,7 +178,7 @@ impl Environment {
                 web_port,
                 ..
             } => {
-                self.apply(&web::manifest(WORKLOAD, web_image, *web_port, true))
+                self.apply(&web::manifest(WORKLOAD, web_image, *web_port, false))
                     .await?;
                 let deployments: Api<Deployment> =
                     Api::namespaced(self.client.clone(), &self.namespace);
@@ -199,14 +201,16 @@ impl Environment {
     }
 
     /// Installs Belay with Helm, unless the user's cluster has it.
-    pub(super) async fn install_belay(&self) -> anyhow::Result<()> {
+    async fn install_belay(&self) -> anyhow::Result<()> {
         let started = Instant::now();
         match &self.kind {
             ClusterKind::Local { cluster, .. } => {
                 println!(
-                    "Installing Belay on two more nodes: helm install belay charts/belay -n {BELAY_NAMESPACE}"
+                    "Installing Belay on two more nodes:\n  helm install belay charts/belay -n {BELAY_NAMESPACE} \
+                     --set evictionHold.defaultPolicy.enabled=true"
                 );
-                cluster.belay().await?;
+                let values = json!({"evictionHold": {"defaultPolicy": {"enabled": true}}});
+                cluster.install_belay(values).await?;
             }
             ClusterKind::Existing { image, .. } => {
                 let get_crd = self
@@ -237,11 +241,16 @@ impl Environment {
         Ok(())
     }
 
-    /// Creates a HandoverPolicy, and waits for its `Protected` condition.
+    /// Installs Belay, and applies its default policy. On an existing cluster, the policy applies only to the demo's
+    /// namespace.
     pub(super) async fn protect(&self) -> anyhow::Result<()> {
-        println!("Creating a HandoverPolicy with handover: Auto to protect the Deployment.");
-        self.apply(&web::policy(WORKLOAD, "Auto")).await?;
-        web::wait_until_protected(&self.client, &self.namespace, WORKLOAD).await
+        if !self.is_local() {
+            println!("Labeling the namespace {} with {PROTECT}.", self.namespace);
+            self.kubectl(&["label", "namespace", &self.namespace, PROTECT])
+                .ok()
+                .await?;
+        }
+        self.install_belay().await
     }
 
     /// Returns the Deployment's ready pod.
@@ -283,17 +292,6 @@ impl Environment {
             args.push("--pod-selector=app=web");
         }
         args
-    }
-
-    /// Starts `belay drain`, which evicts all pods of the node.
-    pub(super) async fn belay_drain(&self, node: &str) -> anyhow::Result<Running> {
-        let ClusterKind::Local { cluster, .. } = &self.kind else {
-            bail!("the demo runs belay drain only on its own cluster")
-        };
-        cluster
-            .tool(&cluster.belay_binary().await?, ["drain", node, "--yes"])
-            .start()
-            .await
     }
 
     pub(super) async fn uncordon(&self, node: &str) -> anyhow::Result<()> {
@@ -353,7 +351,7 @@ impl Environment {
         let node = self
             .block_on(self.ready_pod())
             .map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
-        println!("\nThen follow the example in README.md, or repeat the drain with the webhook:\n");
+        println!("\nThen follow docs/getting-started/quickstart.md, or repeat the drain:\n");
         println!("  kubectl {}", self.drain_args(&node).join(" "));
         println!("  kubectl get evictionholds --all-namespaces --output wide");
         println!("  kubectl uncordon {node}\n");
