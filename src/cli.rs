@@ -43,9 +43,8 @@ const USAGE: u8 = 2;
 #[error("{0}; see --help")]
 struct UsageError(String);
 
-/// Know what a drain will break, and make it break nothing.
 #[derive(Debug, Parser)]
-#[command(name = "belay", version, max_term_width = 100)]
+#[command(name = "belay", version, about, max_term_width = 100)]
 #[command(after_help = HELP)]
 struct Cli {
     #[command(subcommand)]
@@ -166,14 +165,14 @@ enum Command {
     /// Run the admission webhook server.
     ///
     /// The Helm chart runs this command and sets its flags through environment variables.
-    #[command(hide = true, after_help = server::WEBHOOK_HELP)]
+    #[command(after_help = server::WEBHOOK_HELP)]
     Webhook(server::WebhookArgs),
     /// Run the controller.
     ///
     /// The controller runs handovers, maintains pod annotations, policy statuses and certificates, and plans node
     /// consolidation. Its replicas elect one leader. The Helm chart runs this command and sets its flags through
     /// environment variables.
-    #[command(hide = true, after_help = server::CONTROLLER_HELP)]
+    #[command(after_help = server::CONTROLLER_HELP)]
     Controller(server::ControllerArgs),
     /// Print a shell completion script.
     ///

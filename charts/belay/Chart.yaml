@@ -1,11 +1,11 @@
 apiVersion: v2
 name: belay
-description: Makes node drains safe by delaying a pod's eviction until its replacement is available or its job has finished.
+description: A Kubernetes admission webhook and controller that makes node drains safe.
 type: application
-version: 0.7.0
+version: 0.8.0
 # The image tag that this chart was tested with.
-appVersion: 0.7.0
-# The oldest Kubernetes version that the API objects and admission behavior were tested on.
+appVersion: 0.8.0
+# The oldest Kubernetes version against whose schemas the objects are checked. The chart was run on 1.34 and 1.37.
 kubeVersion: ">=1.33.0-0"
 keywords:
   - drain
@@ -24,7 +24,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Basic Install
   artifacthub.io/images: |
     - name: belay
-      image: belay-dev/belay:0.7.0
+      image: belay-dev/belay:0.8.0
   artifacthub.io/crds: |
     - kind: HandoverPolicy
       version: v1alpha1
@@ -54,12 +54,10 @@ annotations:
         handover: Auto
   artifacthub.io/changes: |
     - kind: changed
-      description: The webhook keeps a workload's last pod while its replacement crashes or starts slowly.
-    - kind: changed
-      description: A node's deadline starts its handovers without an eviction request.
-    - kind: changed
-      description: The servers listen on IPv4 and IPv6 by default.
+      description: One value protects a cluster. The default policy keeps each Deployment's last pod during a drain.
     - kind: added
-      description: The alert BelayReplacementFailing and the metric belay_last_pods_waiting.
+      description: New pods of protected workloads get a preStop sleep.
+    - kind: changed
+      description: Auto is the default handover method.
     - kind: fixed
-      description: Holds respect the deadline of Karpenter's reboots.
+      description: A data store or a single replica with a writable volume is not handed over without an opt-in.

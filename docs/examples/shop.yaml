@@ -1,9 +1,5 @@
-# The example of the README and the quick start. Two web servers stand in for a shop:
-#
-# - `checkout` has a single replica, so `kubectl drain` takes it down.
-# - `db` has a PodDisruptionBudget that allows no eviction, so it blocks every drain.
-#
-# Both pods prefer the same node, and run without root.
+# The example of the quick start: a web server with a single replica, which `kubectl drain` takes down. Nothing in it
+# refers to Belay.
 apiVersion: v1
 kind: Namespace
 metadata: {name: belay-shop}
@@ -17,16 +13,10 @@ spec:
   template:
     metadata: {labels: {app: checkout, example: belay-shop}}
     spec:
-      affinity:
-        podAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}}
       containers:
         - name: checkout
           image: nginxinc/nginx-unprivileged:alpine
           readinessProbe: {httpGet: {path: /, port: 8080}, periodSeconds: 1}
-          lifecycle: {preStop: {exec: {command: [sleep, "2"]}}}
           resources: {requests: {cpu: 10m, memory: 16Mi}}
           securityContext:
             runAsNonRoot: true
@@ -40,35 +30,3 @@ metadata: {name: checkout, namespace: belay-shop}
 spec:
   selector: {app: checkout}
   ports: [{port: 80, targetPort: 8080}]
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: db, namespace: belay-shop}
-spec:
-  selector: {matchLabels: {app: db}}
-  serviceName: db
-  template:
-    metadata: {labels: {app: db, example: belay-shop}}
-    spec:
-      affinity:
-        podAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: checkout}}}
-      containers:
-        - name: db
-          image: nginxinc/nginx-unprivileged:alpine
-          readinessProbe: {httpGet: {path: /, port: 8080}, periodSeconds: 1}
-          resources: {requests: {cpu: 10m, memory: 16Mi}}
-          securityContext:
-            runAsNonRoot: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-            seccompProfile: {type: RuntimeDefault}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {name: db, namespace: belay-shop}
-spec:
-  minAvailable: 1
-  selector: {matchLabels: {app: db}}

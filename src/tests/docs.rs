@@ -191,7 +191,7 @@ fn summary_lists_every_page() {
         .iter()
         .map(|link| manual.join(link))
         .collect();
-    listed.extend(["SUMMARY.md", "architecture.md"].map(|page| manual.join(page)));
+    listed.insert(manual.join("SUMMARY.md"));
     let missing: Vec<_> = pages()
         .into_iter()
         .filter(|page| page.starts_with(&manual) && !listed.contains(page))

@@ -702,9 +702,9 @@ fn rbac_page_lists_every_permission() {
 }
 
 #[test]
-fn readme_lists_exactly_the_default_cluster_wide_writes() {
-    let readme = crate::chart::read("../../README.md");
-    let rows = readme
+fn security_page_lists_exactly_the_default_cluster_wide_writes() {
+    let page = crate::chart::read("../../docs/operations/security.md");
+    let rows = page
         .lines()
         .skip_while(|line| *line != "| Permission | Resources |")
         .skip(2);
@@ -731,7 +731,7 @@ fn readme_lists_exactly_the_default_cluster_wide_writes() {
             || (resource.starts_with("secrets") && (is_read || verb == "*"));
         assert!(
             !reads_secrets || (is_own && scope == NAMESPACE),
-            "the README rules out {permission}"
+            "the manual rules out {permission}"
         );
         if scope == "cluster" && !is_read && !is_own && without_group(resource) != "events" {
             writes.insert((verb, without_group(resource)));

@@ -2,7 +2,7 @@
 //! The decisions of a run are tested by the simulation in `crates/eviction/drain`.
 //!
 //! The tests share a cluster without Belay, except for those that install Belay, run `belay cleanup`, restart the
-//! API server, have a load balancer or generate the README's picture.
+//! API server, have a load balancer or generate the manual's picture.
 
 mod agents;
 mod bad_updates;

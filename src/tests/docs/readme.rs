@@ -1,4 +1,4 @@
-//! Checks that the README quotes only figures that are published with their method.
+//! Checks that the README has the common description, and quotes only figures that are published with their method.
 
 use super::{prose, read};
 
@@ -52,4 +52,13 @@ fn readme_figures_are_published() {
         unknown.is_empty(),
         "README.md has figures that are not in {SOURCES:?}: {unknown:?}"
     );
+}
+
+#[test]
+fn readme_chart_and_help_share_the_description() {
+    let description = env!("CARGO_PKG_DESCRIPTION");
+    let help = crate::cli::command().render_help().to_string();
+    for text in [read("README.md"), read("charts/belay/Chart.yaml"), help] {
+        assert!(text.contains(description), "{text}");
+    }
 }

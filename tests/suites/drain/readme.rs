@@ -1,4 +1,4 @@
-//! Generates the README's picture of `belay drain` from a run on a pseudo-terminal.
+//! Generates the manual's picture of `belay drain` from a run on a pseudo-terminal.
 
 mod example;
 mod svg;

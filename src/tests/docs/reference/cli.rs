@@ -117,18 +117,16 @@ fn page_is_up_to_date() {
 }
 
 #[test]
-fn short_help_omits_servers_and_rare_flags() {
+fn short_help_lists_the_servers_and_omits_rare_flags() {
     let help = |line: &str| {
         crate::cli::command()
             .try_get_matches_from(line.split(' '))
             .unwrap_err()
             .to_string()
     };
-    assert!(
-        help("belay -h").contains("Commands:\n  forecast")
-            && !help("belay -h").contains("  controller")
-    );
-    assert!(help("belay controller --help").contains("Run the controller"));
+    for line in ["Commands:\n  forecast", "\n  webhook", "\n  controller"] {
+        assert!(help("belay -h").contains(line), "{line}");
+    }
     assert_eq!(
         ["belay plan -h", "belay plan --help"].map(|line| help(line).contains("--as-group")),
         [false, true]

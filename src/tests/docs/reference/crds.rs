@@ -13,7 +13,7 @@ kubectl explain consolidationplan.status.target.steps
 ```
 
 Without a cluster, run `belay crds` or read the [JSON Schema of `belay plan`](schemas/plan.json).
-[Reasons](reasons.md) lists the phases, outcomes and conditions.";
+[Reasons](reasons.md) lists the reasons and outcomes.";
 
 fn description(schema: &Value) -> String {
     one_line(schema["description"].as_str().unwrap_or_default())

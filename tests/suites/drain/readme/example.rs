@@ -1,4 +1,4 @@
-//! Runs the example of the README and the quick start, from a blocked forecast to a finished drain.
+//! Runs the quick start, from a forecast of downtime to a drain that Belay holds.
 
 use std::path::Path;
 
@@ -6,17 +6,17 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Cluster, Namespace, test_alone};
 use belay_testing::generated::assert_console_output;
 use belay_testing::repository;
+use serde_json::json;
 
-const README: &str = "README.md";
 const QUICK_START: &str = "docs/getting-started/quickstart.md";
 
 #[test]
-fn example_goes_from_blocked_to_drained() {
+fn quick_start_goes_from_downtime_to_a_handover() {
     test_alone("example", async |ns: &Namespace| {
         let cluster = ns.cluster();
-        // The pages show this node's name, so the pods must start there.
+        // The page shows this node's name, so the pod must start there.
         cluster.add_nodes(&["node-1".to_owned()]).await?;
-        let node = run(cluster, &(common_block("kubectl apply")? + "echo $node")).await?;
+        let node = run(cluster, &(block("kubectl apply")? + "echo $node")).await?;
         ensure!(node.trim_end().ends_with("node-1"), "{node}");
         cluster.add_nodes(&["node-2".to_owned()]).await?;
 
@@ -24,36 +24,34 @@ fn example_goes_from_blocked_to_drained() {
         let output = run(cluster, forecast).await?;
         let server = cluster.control_plane().server().ip().to_string();
         let excerpt = findings(&output)?.replace(&server, "example.com");
-        for page in [README, QUICK_START] {
-            assert_console_output(page, forecast, &excerpt);
+        assert_console_output(QUICK_START, forecast, &excerpt);
+
+        let values = json!({"evictionHold": {"defaultPolicy": {"enabled": true}}});
+        cluster.install_belay(values).await?;
+
+        let drain = format!("{{ {} }} 2>&1", block("kubectl drain")?);
+        let output = run(cluster, &drain).await?;
+        for line in [
+            "denied the request: belay: holding checkout-",
+            "node/node-1 drained",
+        ] {
+            ensure!(output.contains(line), "{output}");
         }
 
-        run(cluster, &common_block("kubectl patch")?).await?;
-
-        let drain = r#"belay drain "$node" --pod-selector example=belay-shop"#;
-        let output = run(cluster, &format!("{drain} --yes --accept restarts")).await?;
-        let start = output.rfind("Finished 1").context("no summary")?;
-        let summary = format!("…\n{}\n", output[start..].trim_end());
-        for page in [README, QUICK_START] {
-            assert_console_output(page, drain, &summary);
-        }
+        let output = run(cluster, &block("kubectl get evictionholds")?).await?;
+        ensure!(output.contains("HandedOver"), "{output}");
         Ok(())
     });
 }
 
-/// Returns the README's code block that starts with this command. The quick start must have the same block.
-fn common_block(command: &str) -> anyhow::Result<String> {
-    let read = |page| std::fs::read_to_string(repository().join(page));
-    let readme = read(README)?;
-    let block = readme
+/// Returns the quick start's code block that starts with this command.
+fn block(command: &str) -> anyhow::Result<String> {
+    let page = std::fs::read_to_string(repository().join(QUICK_START))?;
+    let block = page
         .split("```sh\n")
         .find(|text| text.starts_with(command))
         .and_then(|text| text.split("```").next())
-        .with_context(|| format!("{README} has no block that starts with {command}"))?;
-    ensure!(
-        read(QUICK_START)?.contains(block),
-        "{QUICK_START} lacks {block}"
-    );
+        .with_context(|| format!("{QUICK_START} has no block that starts with {command}"))?;
     Ok(block.to_owned())
 }
 
