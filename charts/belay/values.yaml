@@ -205,7 +205,7 @@ busyHints:
   checkRules: true
 
 deletionCost:
-  # Set pod deletion costs, so that scale-downs empty whole nodes. See docs/concepts/ranking.md.
+  # Set pod deletion costs, so that scale-downs empty whole nodes. See docs/guides/scale-down.md.
   enabled: false
   # Maximum number of nodes to rank, from 1 to 500. Other nodes' pods get no cost.
   maxNodes: 50

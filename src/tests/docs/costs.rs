@@ -9,7 +9,7 @@ use belay_kube_rules::node_pool;
 
 use super::{assert_documented, read};
 
-const CONCEPT_PAGE: &str = "docs/concepts/ranking.md";
+const CONCEPT_PAGE: &str = "docs/guides/scale-down.md";
 const ANNOTATIONS_PAGE: &str = "docs/reference/annotations.md";
 
 /// Asserts that a page contains every phrase, ignoring line breaks.

@@ -1,5 +1,12 @@
 //! Builds the requirements of a replacement's NodeClaim
 //! (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`).
+//!
+//! These features of Karpenter are not modeled:
+//!
+//! - The size and node class of a capacity reservation. A plan can include too many reserved nodes, whose launch fails.
+//! - NodeOverlays. AWS chooses among a replacement's instance types by list price.
+//! - `--scheduler-config`. The default filters apply, so a pod can land on another node or remain pending.
+//! - `MIN_VALUES_POLICY=BestEffort`. `minValues` is always enforced.
 
 use std::collections::BTreeMap;
 

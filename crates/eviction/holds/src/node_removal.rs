@@ -488,7 +488,7 @@ pub const SIGNALS: &[Signal] = &[
         ..lifecycle_condition("MaintenancePlanned")
     },
     // Must be last, so that every other hard signal takes precedence. See `NodeRemoval::is_own_command`.
-    taint(taints::CONSOLIDATING, BELAY, "docs/concepts/execution.md"),
+    taint(taints::CONSOLIDATING, BELAY, "docs/guides/execute.md"),
 ];
 
 /// Signals from the configuration, in addition to [`SIGNALS`]. They are never soft.
