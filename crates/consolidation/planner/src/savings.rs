@@ -3,6 +3,10 @@
 //! The search runs in rounds. Each round chooses steps on one model of the cluster, either with the optimizer or from
 //! commands with at most one new node. The steps are then applied to the cluster's objects, and the next round uses a
 //! new model, in which moved pods and new nodes are like any others.
+//!
+//! The nodes that a step removes are subtracted from their NodePool's usage. The target can therefore have a
+//! replacement in a pool that already exceeds its `limits`. Neither Karpenter nor Execute mode launches that node until
+//! the pool is within them.
 
 mod bound;
 mod fixes;

@@ -1,4 +1,11 @@
 //! Simulates scheduling pods on existing and new nodes, and explains why the other nodes reject them.
+//!
+//! Not simulated:
+//!
+//! - Scoring and extenders, so kube-scheduler can choose other nodes, volumes and pods to preempt.
+//! - The effects of preemption. Preempted pods get no replacements and do not lower `disruptionsAllowed`, and earlier
+//!   pods are not retried on the freed capacity.
+//! - Cluster Autoscaler's `--max-nodes-total`, `--cores-total`, `--startup-taint` and `--balance-similar-node-groups`.
 
 mod admission;
 mod describe;

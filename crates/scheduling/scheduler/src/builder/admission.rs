@@ -1,4 +1,7 @@
 //! Simulates the defaulting, validation and admission plugins that the API server applies to a new pod.
+//!
+//! Not simulated: webhooks, admission policies, ServiceAccounts, quotas for objects other than pods and their claims,
+//! `limitedResources` and ExtendedResourceToleration. Pod Security is checked only for replacement pods.
 
 mod claims;
 mod classes;

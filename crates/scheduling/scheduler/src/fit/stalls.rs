@@ -1,4 +1,6 @@
 //! Selects the failures of other components that keep a pod Pending, even if it fits.
+//!
+//! Karpenter's capacity errors are not visible, because Karpenter deletes the NodeClaim immediately.
 
 use belay_messages::wording::counted;
 use belay_messages::{Because, Reason};

@@ -1,5 +1,7 @@
 //! The features that a node must list in `status.declaredFeatures` to run a pod (kube-scheduler's plugin
 //! `NodeDeclaredFeatures`; `k8s.io/component-helpers/nodedeclaredfeatures/features`).
+//!
+//! A new node is assumed to declare every feature. `VolumeBindMountOptions` is not checked.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Predicts the DaemonSet pods and static pods of a new node, and the devices that they use.
+//!
+//! The prediction misses a webhook's changes that no running pod shows, and labels that a pool's first node receives
+//! later. It assumes that DaemonSet pods are scheduled before all other pods.
 
 use std::collections::HashMap;
 use std::sync::Arc;
