@@ -1,4 +1,8 @@
 //! Writes snapshots: a list of a header and the stored objects, one per line so that snapshots can be diffed.
+//!
+//! A snapshot has no Secrets, images, arguments, environment variables, host paths, mount paths, hook commands, webhook
+//! URLs or CA bundles. It has only what Belay derives from them, such as a container's role. It does include the
+//! `PodScheduled` messages of unscheduled pods, unless it is anonymized.
 
 use std::io::{self, Write};
 

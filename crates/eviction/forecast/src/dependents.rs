@@ -1,4 +1,6 @@
 //! Finds the workloads that probably fail while another one is down, because they refer to its Service.
+//!
+//! A dependent gets no finding, because a client can tolerate an outage.
 
 use belay_objects::ServiceRef;
 

@@ -1,4 +1,6 @@
 //! Finds the nodes that Karpenter never starts to replace as drifted, because of their annotation or their NodePool.
+//!
+//! Only the budgets for the reason `Drifted` apply. A schedule that starts later is ignored.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Builds the model, runs the drains or outage scenarios, and assembles the result.
+//!
+//! Named nodes drain in the given order. Other selections drain alphabetically, and `guarantee` covers the other
+//! orders. A surge node copies all labels of the node that it replaces, including those that a user has added. The
+//! final drain of AKS's surge nodes is not simulated.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Decides whether `--override-budget` lets the run delete a pod whose eviction its budgets have just denied.
+//!
+//! Only a budget that can never open is overridden, because any other opens once its pods are healthy. A budget whose
+//! limit Belay cannot evaluate, such as one with `SyncFailed`, is not overridden.
 
 use belay_forecast::{NodeSelection, Progress, Severity};
 use belay_forecast_input::drain_plan::DrainQuery;

@@ -1,5 +1,7 @@
 //! Runs the webhook's decision for the pods of Deployments and Rollouts: which are held, and which would be after an
 //! opt-in. Each workload gets a small [`Index`] that is dropped afterwards.
+//!
+//! Holds are decided from the state before the first drain. `belay.dev/handover` is not read from pods or StatefulSets.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,4 +1,6 @@
 //! Finds the workloads behind each admission webhook, and the workloads whose pods it admits or whose evictions it receives.
+//!
+//! No webhook is called, and its `matchConditions` are assumed to be true.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,4 +1,7 @@
 //! Delays a replacement while a pod on another node uses its disk, and reports the replacements that never get it.
+//!
+//! A volume is not such a disk if its driver needs no attachment, or if ready pods already use its claim on several
+//! nodes.
 
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 

@@ -2,6 +2,9 @@
 //!
 //! An operator is assumed to react in 30 seconds. Strimzi reacts only for its Kafka and `ZooKeeper` pods. A Longhorn
 //! instance manager belongs to its node, so it is lost without a finding for data loss.
+//!
+//! The forecast reads neither `node_readiness_label` nor `maintenanceWindows` of Zalando's operator, which can postpone
+//! a switchover. It does not limit the replicas that AKS adds for a budget to `maxSurge`.
 
 use std::collections::BTreeSet;
 

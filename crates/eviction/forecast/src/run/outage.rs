@@ -1,6 +1,8 @@
 //! Simulates the loss of nodes, without evictions.
 //!
 //! Each scenario starts from the state of the input, and places the replacements by priority.
+//!
+//! Budgets and holds do not apply, because a failure requests no eviction. Time starts at the deletion of the Nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,9 @@
 //!
 //! A migration needs capacity and quota for a second pod. A machine that was shut down is not assumed to start again,
 //! because the input does not show its run strategy.
+//!
+//! If the input lacks the `VirtualMachineInstance`, a machine with KubeVirt's budget is assumed to migrate, and any
+//! other to shut down.
 
 use belay_kube_rules::operators::Operator;
 use belay_objects::VmEviction;
