@@ -3,6 +3,10 @@
 //! Nothing is written to the workload. The detached pod keeps its labels, so it still serves, and its
 //! PodDisruptionBudget still counts it. [`super::marks`] evicts it after its release, or returns it to its ReplicaSet.
 //!
+//! An autoscaler counts both pods, so a memory target can briefly add a replica. A Secret that the Secrets Store CSI Driver
+//! syncs gets the Deployment as an owner, so it outlives the ReplicaSets. The labels of a held pod change its Cilium
+//! identity (<https://github.com/cilium/cilium/issues/44912>).
+//!
 //! Replacement pods are not matched to held pods. A detached pod is released for each new pod that is available, so a pod
 //! that was already broken does not block the others. It is also released if its ReplicaSet has enough available pods
 //! without it, as after a scale-down or a rollout.
