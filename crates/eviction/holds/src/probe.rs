@@ -204,7 +204,6 @@ pub struct Reply {
     pub missing_resource: String,
 }
 
-// Listed in docs/reference/reasons.md as: Probe results
 /// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Verdict {

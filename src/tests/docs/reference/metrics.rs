@@ -17,12 +17,15 @@ Labels are in parentheses. To set up scraping, see [Monitoring](../operations/mo
 const LABEL_VALUES: &str = "\
 ## Label values
 
-[Reasons](reasons.md) describes most label values. These are the others:
+[Reasons](reasons.md) describes the label values of evictions, holds, policies and forecasts.
+[`reasons.json`](schemas/reasons.json) describes those of plans and consolidation commands. These are the others:
 
 - `kind` of `belay_writes_total`: `Certificates`, `ConsolidationPlan`, `ConsolidationPlanStatus`, `Deployment`, `Event`,
   `EvictionHold`, `EvictionHoldStatus`, `EvictionStatus` (responses to EvictionRequests), `HandoverPolicyStatus`,
   `HorizontalPodAutoscaler`, `Node`, `NodeClaim`, `Owner` (deletions of the owners of idle pods), `Pod` (hints and
   deletion costs), `PodEviction`, `PodStatus` (nominated nodes), `ReplicaSet`, `Rollout` and `ScaledObject`.
+- `phase` of `belay_holds`: `Pending`, `Active`, `Released` and `Completed`.
+- `state` of `belay_busy_pods`: a [busy state](../concepts/busy-rules.md).
 - `reason` of `belay_webhook_handshake_failures_total`: `PeerRefused`, `ClientRejected`, `NoCertificate`, `Timeout`, `Protocol` and
   `PeerClosed`.
 - `reason` of `belay_webhook_requests_unserved_total`: `Overloaded`, `Panicked` and `TimedOut`, and for requests that

@@ -1,54 +1,17 @@
-//! Generates `docs/reference/reasons.md` from comments in the source.
+//! Generates `docs/reference/reasons.md` and `docs/reference/schemas/reasons.json` from comments in the source.
 //!
-//! In the template, a paragraph `{{Title}}` stands for the list with that title (see [`lists`]). `{{First..Last}}`
-//! stands for an inclusive range of the simulation's reasons. A title in [`SERIALIZED_ENUMS`] stands for that enum.
+//! In the page's template, a paragraph `{{Title}}` stands for the list with that title (see [`lists`]). The schema has
+//! the reasons that the page omits, and that the other schemas declare as plain strings.
 
-use std::collections::BTreeSet;
+use serde_json::{Value, json};
 
 use super::lists::{self, Entry};
-use super::{assert_page, list_item};
+use super::{assert_generated, assert_page, list_item};
 use crate::tests::docs::read;
 
 const TEMPLATE: &str = include_str!("reasons.md.in");
 
-/// The title, file and name of each enum whose variants are published under their identifiers.
-const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
-    (
-        "Forecast results",
-        "crates/eviction/forecast/src/report.rs",
-        "ForecastResult",
-    ),
-    (
-        "Forecast node results",
-        "crates/eviction/forecast/src/report.rs",
-        "NodeResult",
-    ),
-    (
-        "Forecast pod outcomes",
-        "crates/eviction/forecast/src/report.rs",
-        "PodOutcome",
-    ),
-    (
-        "Forecast severities",
-        "crates/eviction/forecast/src/report.rs",
-        "Severity",
-    ),
-    (
-        "Forecast findings",
-        "crates/eviction/forecast/src/report.rs",
-        "FindingReason",
-    ),
-    (
-        "Plan warnings",
-        "crates/base/messages/src/warning.rs",
-        "WarningReason",
-    ),
-    (
-        "Price sources",
-        "crates/scheduling/scheduler/src/model/price_source.rs",
-        "PriceSource",
-    ),
-];
+const FORECAST_REPORT: &str = "crates/eviction/forecast/src/report.rs";
 
 fn enum_variants(file: &str, name: &str) -> Vec<Entry> {
     let source = read(file);
@@ -68,28 +31,11 @@ fn simulation_reasons() -> Vec<Entry> {
 /// Returns the entries that a paragraph of the template stands for, or `None` if it is ordinary text.
 fn expand(paragraph: &str) -> Option<Vec<Entry>> {
     let title = paragraph.strip_prefix("{{")?.strip_suffix("}}")?;
-    if let Some((_, file, name)) = SERIALIZED_ENUMS
-        .into_iter()
-        .find(|(listed, ..)| *listed == title)
-    {
-        return Some(enum_variants(file, name));
-    }
-    let Some((first, last)) = title.split_once("..") else {
-        return Some(lists::entries(title));
-    };
-    let mut reasons = simulation_reasons();
-    let [start, end] = [first, last].map(|name| {
-        reasons
-            .iter()
-            .position(|reason| reason.name == name)
-            .unwrap_or_else(|| panic!("there is no reason {name}"))
-    });
-    reasons.truncate(end + 1);
-    Some(reasons.split_off(start))
-}
-
-fn paragraphs() -> impl Iterator<Item = &'static str> {
-    TEMPLATE.trim_end().split("\n\n")
+    Some(match title {
+        "Forecast severities" => enum_variants(FORECAST_REPORT, "Severity"),
+        "Forecast findings" => enum_variants(FORECAST_REPORT, "FindingReason"),
+        _ => lists::entries(title),
+    })
 }
 
 fn item(entry: &Entry) -> String {
@@ -100,9 +46,20 @@ fn item(entry: &Entry) -> String {
     )
 }
 
+/// Returns the schema of a string that is the name of one of the entries.
+fn definition(description: &str, entries: &[Entry]) -> Value {
+    let mut values = Vec::new();
+    for entry in entries {
+        let summary = lists::summary(&entry.description);
+        values.push(json!({ "const": entry.name, "description": summary }));
+    }
+    json!({ "description": description, "oneOf": values })
+}
+
 #[test]
 fn page_is_up_to_date() {
-    let blocks = paragraphs().map(|paragraph| match expand(paragraph) {
+    let paragraphs = TEMPLATE.trim_end().split("\n\n");
+    let blocks = paragraphs.map(|paragraph| match expand(paragraph) {
         Some(entries) => entries.iter().map(item).collect::<Vec<_>>().join("\n"),
         None => paragraph.to_owned(),
     });
@@ -110,17 +67,32 @@ fn page_is_up_to_date() {
 }
 
 #[test]
-fn every_reason_of_the_simulation_is_listed() {
-    let listed: BTreeSet<_> = paragraphs()
-        .filter_map(expand)
-        .flatten()
-        .map(|entry| entry.name)
-        .collect();
-    for reason in simulation_reasons() {
-        assert!(
-            listed.contains(&reason.name),
-            "no range in reasons.md.in includes {}",
-            reason.name
-        );
-    }
+fn schema_is_up_to_date() {
+    let method = definition(
+        "An EvictionHold's `status.methodReason`, unless it is an unsupported case that `Auto` avoided.",
+        &lists::entries("Method reasons"),
+    );
+    let simulation = definition(
+        "Why a pod cannot be scheduled, a node cannot be removed, or a result cannot be predicted.",
+        &simulation_reasons(),
+    );
+    let withdrawal = definition(
+        "Why Belay withdraws a consolidation command in `Execute` mode.",
+        &enum_variants(
+            "crates/consolidation/execute/steps/src/execution.rs",
+            "Reason",
+        ),
+    );
+
+    let schema = json!({
+        "$defs": {
+            "MethodReason": method,
+            "SimulationReason": simulation,
+            "WithdrawalReason": withdrawal,
+        },
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": "Reasons",
+    });
+    let text = serde_json::to_string_pretty(&schema).unwrap();
+    assert_generated("docs/reference/schemas/reasons.json", &format!("{text}\n"));
 }

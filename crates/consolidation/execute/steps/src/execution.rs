@@ -29,7 +29,6 @@ pub struct Execution {
     pub withdrawal: Option<Withdrawal>,
 }
 
-// Listed in docs/reference/reasons.md as: Command steps
 /// The progress of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumIter)]
 pub enum Step {
@@ -129,7 +128,6 @@ pub struct Withdrawal {
     pub message: String,
 }
 
-// Listed in docs/reference/reasons.md as: Withdrawn commands
 /// The machine-readable reason for withdrawing a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumIter)]
 pub enum Reason {

@@ -27,7 +27,6 @@ const MAX_NAME: usize = 40;
 /// Maximum length of a state's message, which appears in denials, Events and the status of holds.
 const MAX_MESSAGE: usize = 200;
 
-// Listed in docs/reference/reasons.md as: Busy states
 /// The work state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, strum::IntoStaticStr)]
 pub enum State {

@@ -63,7 +63,6 @@ impl HoldSpec {
     }
 }
 
-// Listed in docs/reference/reasons.md as: Hold triggers
 /// The event that started a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HoldTrigger {
@@ -87,7 +86,6 @@ impl HoldTrigger {
     }
 }
 
-// Listed in docs/reference/reasons.md as: Hold kinds
 /// The reason that a pod is held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HoldReason {
@@ -234,7 +232,6 @@ impl Mode {
     }
 }
 
-// Listed in docs/reference/reasons.md as: Hold phases
 /// The state of a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 pub enum Phase {
