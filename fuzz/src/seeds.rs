@@ -309,10 +309,10 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
 
 /// Returns the price tables and the metrics of the unit tests.
 fn prices(repository: &Path) -> io::Result<Vec<String>> {
-    let mut all = test_literals(repository, "prices/src", "large")?;
+    let mut all = test_literals(repository, "consolidation/prices/src", "large")?;
     all.extend(test_literals(
         repository,
-        "snapshot/src/karpenter_metrics",
+        "base/input/src/karpenter_metrics",
         "karpenter_",
     )?);
     all.push(
@@ -336,7 +336,7 @@ fn connection(repository: &Path) -> io::Result<Vec<String>> {
     let mut all = Vec::from(
         users.map(|user| format!("{kubeconfig}users:\n- name: a\n  user:\n    {user}\n")),
     );
-    for url in test_literals(repository, "cluster/src/client/proxy", "://")? {
+    for url in test_literals(repository, "base/client/src/connection/proxy", "://")? {
         all.push(format!("proxy\nhttps://api.example\n{url}\n"));
         all.push(format!(
             "proxy\n{url}\nme:hunter2@proxy.example:1\n*.example:443, 10.0.0.0/8,[fd00::1]:1"
@@ -371,8 +371,8 @@ fn simulation(repository: &Path) -> io::Result<Vec<String>> {
     ];
     let mut all = Vec::from(values.map(str::to_owned));
     for (parser, module, marker) in [
-        ("status", "objects/src/autoscaler_groups", "odeGroups"),
-        ("priorities", "snapshot/src/priorities", ":"),
+        ("status", "base/objects/src/autoscaler_groups", "odeGroups"),
+        ("priorities", "base/input/src/priorities", ":"),
     ] {
         all.extend(
             test_literals(repository, module, marker)?

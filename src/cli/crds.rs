@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod tests;
+
 use anyhow::Context as _;
 
 use super::output::write_out;

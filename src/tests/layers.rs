@@ -316,18 +316,17 @@ fn crates_do_not_depend_on_what_their_role_forbids() {
         }
     }
 
-    // The end-to-end tests see only the binary, and xtask must build quickly.
+    // The end-to-end tests see only the binary.
+    let product: BTreeSet<_> = product_crates().iter().map(|path| name_of(path)).collect();
+    let of_tests = dependencies(&repository().join("tests"));
+    let linked: Vec<_> = of_tests.intersection(&product).collect();
+    assert_eq!(linked, ["belay-testing"]);
+
     for (directory, forbidden) in [
-        (
-            "tests",
-            &[
-                "belay-resources",
-                "belay-client",
-                "belay-holds",
-                "belay-objects",
-                "belay-scheduler",
-            ][..],
-        ),
+        ("crates/eviction/drain", &["clap"][..]),
+        ("crates/eviction/holds", &["k8s-openapi"]),
+        ("crates/scheduling/scheduler", &["k8s-openapi"]),
+        // xtask must build quickly.
         ("xtask", &["belay-e2e", "kube", "tokio"]),
     ] {
         let actual = dependencies(&repository().join(directory));

@@ -152,6 +152,9 @@ pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
     for package in [
         "antlr4rust",
         "asn1-rs",
+        "belay-busy-rules",
+        "belay-cost-ranking",
+        "belay-execute-steps",
         "belay-holds",
         "cel",
         "rustls-pki-types",

@@ -8,8 +8,8 @@ fn belay_log_takes_precedence_over_rust_log() {
         (Some("debug"), Some("warn"), ("BELAY_LOG", "debug")),
         (
             Some(""),
-            Some("warn,belay_cluster=trace"),
-            ("RUST_LOG", "warn,belay_cluster=trace"),
+            Some("warn,belay_client=trace"),
+            ("RUST_LOG", "warn,belay_client=trace"),
         ),
         (
             Some("info,belay[{object}]=debug"),

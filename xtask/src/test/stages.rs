@@ -101,7 +101,7 @@ const CHART_DOCS: &[&str] = &[
     "forecast::",
     "monitoring::alerts::",
     "rbac::rbac_page_",
-    "rbac::readme_",
+    "rbac::security_page_",
     "security::documented_values_",
 ];
 

@@ -7,6 +7,9 @@ use crate::duration;
 /// The annotation key, valid on pods and nodes.
 pub const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
+/// Karpenter reads a duration since this minor version of 1.x (kubernetes-sigs/karpenter#2874).
+pub const MIN_KARPENTER_MINOR: u16 = 12;
+
 /// For how long the annotation protects a pod, from the pod's start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProtectionPeriod {

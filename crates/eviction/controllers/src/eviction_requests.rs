@@ -1,5 +1,5 @@
 //! The EvictionRequest responder. It reconciles a pod when one of its Evictions or holds changes or a status report is
-//! due, and executes the actions from `decide::lifecycle::respond`.
+//! due, and executes the actions from `belay_holds::lifecycle::respond`.
 //!
 //! Eviction objects exist only if the API server serves them ([`belay_holds::lifecycle`]). The webhook handles all
 //! other evictions.

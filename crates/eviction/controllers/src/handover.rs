@@ -1,7 +1,7 @@
 //! The handover controller. It reconciles each workload with a handover in progress when the workload changes or its
 //! timer expires. Each reconcile does the following:
 //!
-//! 1. It lets `decide::handover::reconcile` decide from the cache.
+//! 1. It lets `belay_holds::handover::reconcile` decide from the cache.
 //! 2. If the decision needs facts that are not cached, such as some pod fields, it reads them from the API server and
 //!    decides again.
 //! 3. If a held pod is missing from the cache, it confirms that the pod is gone.

@@ -1,8 +1,8 @@
 //! Decides an eviction. The webhook, the EvictionRequest responder and `belay explain` all use this module.
 //!
-//! The checks run in this order (see `docs/concepts/holds.md`):
+//! The checks run in this order:
 //!
-//! 1. The pod's busy rule ([`belay_busy_rules::eviction::decide`]), which can decide the eviction alone.
+//! 1. The pod's busy rule (`belay_busy_rules::eviction::decide`), which can decide the eviction alone.
 //! 2. The policy that protects the pod's workload ([`crate::hold::decide`]). If the policy would let a pinned pod stop
 //!    now, the webhook uses the pod's hold ([`crate::pinned`]) in place of the policy's decision.
 //! 3. Whether the cache is stale ([`crate::hold::stale_cache`]). Only the webhook checks this.

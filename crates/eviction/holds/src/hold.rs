@@ -1,9 +1,8 @@
 //! Applies a workload's handover policy to an eviction request.
 //!
 //! Each webhook replica runs [`decide`] on its cache and in-memory state, without API calls. A hold therefore expires
-//! on time even if the leader is down, the API server is unavailable or the record is lost. The checks run in the order
-//! documented in `docs/concepts/holds.md`. Each response has a reason, which is the metric label and is shown to the
-//! user of the eviction client.
+//! on time even if the leader is down, the API server is unavailable or the record is lost. Each response has a reason,
+//! which is the metric label and is shown to the user of the eviction client.
 //!
 //! A replica uses the earliest deadline from the EvictionHold, the Deployment's `belay.dev/handovers` annotation and
 //! its memory. Only the hold's `status.deadline` can extend it. A replica also measures the timeout against its uptime,

@@ -104,6 +104,3 @@ fn initialize_outcomes(family: &Family<OutcomeLabel, Counter>, outcomes: &[HoldO
         family.get_or_create(&OutcomeLabel { outcome }).inc_by(0);
     }
 }
-
-#[cfg(test)]
-mod tests;

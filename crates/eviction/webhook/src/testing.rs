@@ -7,6 +7,8 @@
     reason = "only tests call this code"
 )]
 
+pub mod hostile;
+
 use std::sync::Arc;
 use std::time::Duration;
 

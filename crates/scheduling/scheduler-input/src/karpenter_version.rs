@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_holds::handover::do_not_disrupt::MIN_KARPENTER_MINOR;
+use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use belay_objects::autoscaler_flags::karpenter_minor;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;

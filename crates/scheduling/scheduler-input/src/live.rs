@@ -3,11 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use belay_holds::view::GroupKind;
 use belay_input::{
     AUTOSCALER_STATUS, Cluster, ForecastHeader, Header, List, Lists, NOMINATED, PART_OF_LABEL,
     Progress, ReadError, RelatedKind, UnreadKind, karpenter_metrics,
 };
+use belay_kube_rules::object::GroupKind;
 use belay_objects::Kind;
 use futures::future::join_all;
 use jiff::Timestamp;

@@ -3,7 +3,7 @@
 //! A [`Builder`] is used in three phases:
 //!
 //! 1. [`Builder::add_object`] collects the objects. Most are stored as they are. A pod is immediately reduced to a
-//!    `PodEntry` of interned names, and pods with the same requirements share one [`Shape`].
+//!    `PodEntry` of interned names, and pods with the same requirements share one `Shape`.
 //! 2. A command can then change the objects to describe what it simulates. `fit_targets` adds the pods of manifests,
 //!    `drain` adds surge nodes, and `projection` applies the steps of a plan.
 //! 3. [`Builder::finish`] resolves the references between the objects, and returns the model. `finish.rs` lists its

@@ -49,7 +49,7 @@ fn file_affects_the_unit_tests_of_its_crate_and_of_the_dependents() {
         ),
         (
             "crates/base/kube-rules/src/eviction/tests.rs",
-            "belay belay-core xtask",
+            "belay belay-kube-rules xtask",
         ),
         ("xtask/src/test.rs", "belay xtask xtask-cluster"),
         ("docs/guides/drain.md", "belay xtask"),

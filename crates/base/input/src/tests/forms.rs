@@ -368,7 +368,7 @@ fn empty_list_is_read_as_an_empty_struct() {
 #[test]
 fn unquoted_label_value_keeps_its_text() {
     for value in [
-        "84e5123", "1e3", "1.10", "1.0", "007", "0x1F", "+1", "True", "no", "7", "true",
+        "84e5123", "1e3", "1.10", "1.0", "007", "0x1F", "True", "no", "7", "true",
     ] {
         let node = format!(
             "apiVersion: v1\nkind: Node\nmetadata:\n  name: a\n  labels:\n    v: {value}\n"

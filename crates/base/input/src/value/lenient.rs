@@ -94,8 +94,12 @@ impl<'a> Lenient<'a> {
     fn to_integer(self) -> Option<i64> {
         // In the YAML 1.1 that kubectl uses, `010` is octal, and underscores can group digits.
         if let Value::String(text) = self.value {
-            let radix = if text.starts_with('0') { 8 } else { 10 };
-            if let Ok(integer) = i64::from_str_radix(&text.replace('_', ""), radix) {
+            let (digits, radix) = match text.strip_prefix("0x") {
+                Some(digits) => (digits, 16),
+                None if text.starts_with('0') => (text.as_str(), 8),
+                None => (text.as_str(), 10),
+            };
+            if let Ok(integer) = i64::from_str_radix(&digits.replace('_', ""), radix) {
                 return Some(integer);
             }
         }

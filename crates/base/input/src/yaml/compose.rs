@@ -315,13 +315,9 @@ fn resolve(text: String) -> Value {
         _ => {}
     }
 
-    // These are integers in every version of YAML, so every tool quotes such a string.
-    let integer = match text.strip_prefix("0x") {
-        Some(digits) => i64::from_str_radix(digits, 16).ok(),
-        None if text.starts_with('+') => text.parse().ok(),
-        None => None,
-    };
-    if let Some(integer) = integer {
+    if text.starts_with('+')
+        && let Ok(integer) = text.parse::<i64>()
+    {
         return integer.into();
     }
 

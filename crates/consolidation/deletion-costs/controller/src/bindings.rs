@@ -11,6 +11,7 @@
 
 #[cfg(test)]
 mod tests;
+
 use std::time::Duration;
 
 use crate::metrics::CostMetrics;

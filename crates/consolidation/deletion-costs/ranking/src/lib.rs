@@ -47,9 +47,9 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use belay_holds::view::cost::CostOwner;
-pub use belay_holds::view::cost::{COST_ANNOTATION, HELD_POD_COST, MAX_COST_MAGNITUDE};
-pub use belay_holds::view::cost::{CostPod, PodHold, Readiness};
+pub use belay_holds::view::cost::{
+    COST_ANNOTATION, CostOwner, CostPod, HELD_POD_COST, MAX_COST_MAGNITUDE, PodHold, Readiness,
+};
 pub use group::{Group, Occupancy, Protection};
 pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_with_history};

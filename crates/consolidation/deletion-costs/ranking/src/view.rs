@@ -19,7 +19,7 @@ pub const LOWEST_PRIORITY: i32 = MAX_COST_MAGNITUDE / 4 - (1 << 25) + 1;
 /// The deletion cost settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How many nodes are ranked, at most [`MAX_RANKED_NODES`].
+    /// How many nodes are ranked, at most [`MAX_RANKED_NODES`](belay_holds::view::cost::MAX_RANKED_NODES).
     pub max_nodes: usize,
     /// If set, only nodes that match an entry can be ranked (see the `pools` module). Otherwise, any removable node
     /// can.

@@ -11,6 +11,7 @@
 pub mod cache;
 #[cfg(test)]
 mod tests;
+
 use std::time::Duration;
 
 use belay_execute_steps::{PodView, SteeredWorkloads};

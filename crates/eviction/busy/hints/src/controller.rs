@@ -1,5 +1,5 @@
 //! The busy controller. It updates the hints and busy holds of pods that match a busy rule, as decided by
-//! `decide::busy::reconcile`.
+//! `belay_busy_rules::reconcile`.
 //!
 //! A hint is an annotation or label, such as `safe-to-evict`, that tells other tools whether they may disrupt the pod.
 //! A hold is a denied eviction, recorded as an EvictionHold. A pod is governed if a busy rule applies to it.

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod tests;
+
 use std::collections::BTreeMap;
 
 use belay_busy_rules::{StateInputs, create};

@@ -28,7 +28,7 @@ use belay_client::connection::describe;
 use belay_client::watch::discovery::Resources;
 
 /// The total time limit for the live reads of one admission request. It is longer than a healthy API server needs for
-/// two small reads, and shorter than [`request_timeout`](webhook_server::Options::request_timeout), after which the
+/// two small reads, and shorter than the webhook server's `request_timeout`, after which the
 /// webhook decides without them.
 pub const READ_TIMEOUT: Duration = Duration::from_millis(800);
 

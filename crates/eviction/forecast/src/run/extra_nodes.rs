@@ -1,7 +1,7 @@
 //! Counts the nodes that Karpenter launches because it provisions for both a held pod and its replacement
 //! ([`belay_holds::handover::do_not_disrupt`]).
 
-use belay_holds::handover::do_not_disrupt::MIN_KARPENTER_MINOR;
+use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use belay_messages::{Warning, WarningReason};
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 

@@ -7,11 +7,11 @@
 #[cfg(test)]
 mod tests;
 
+use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use std::ops::ControlFlow;
 
 use jiff::SignedDuration;
 
-use super::do_not_disrupt::MIN_KARPENTER_MINOR;
 use super::hold_status::release;
 use super::plan::{Input, Plan};
 use super::situation::Workload;

@@ -25,9 +25,6 @@ use crate::evictors::ScaleUpExemption;
 use crate::view::hold::HoldView;
 use crate::view::{DoNotDisruptMark, PodView, Strategy};
 
-/// Karpenter reads a duration since this minor version of 1.x.
-pub const MIN_KARPENTER_MINOR: u16 = 12;
-
 /// Half of the notice period of a Spot instance on AWS, which can start while Belay is down.
 const LEASE_SECONDS: i64 = 60;
 

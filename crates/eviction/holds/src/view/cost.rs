@@ -12,7 +12,7 @@ use crate::ownership::{self, Holder, Key, Record};
 pub const COST_ANNOTATION: &str = belay_kube_rules::annotations::DELETION_COST;
 
 /// The maximum magnitude of a cost that Belay writes. At -2^27, Karpenter would treat a pod as free to disrupt. See
-/// [`belay_cost_ranking`].
+/// `belay-cost-ranking`.
 pub const MAX_COST_MAGNITUDE: i32 = 1 << 20;
 
 /// The maximum number of ranked nodes. More would leave no gaps between the ranks.

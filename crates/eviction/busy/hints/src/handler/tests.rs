@@ -1,6 +1,7 @@
 //! Tests for `POST /mutate/busy`.
 
 mod responders;
+
 use std::collections::BTreeMap;
 
 use belay_busy_rules::hints;
@@ -95,6 +96,20 @@ fn creation_with_metadata(labels: Option<Value>, annotations: Option<Value>) -> 
             };
         }
     })
+}
+
+#[tokio::test]
+async fn unparsable_objects_are_allowed_unchanged() {
+    let webhook = hint_webhook(&testing::config_with_rules(
+        "[{name: web, podSelector: {matchLabels: {app: web}}, states: [{state: Busy, when: 'true'}]}]",
+    ));
+    for (name, object) in hostile::unparsable_objects() {
+        let body =
+            format!(r#"{{"request": {{"uid": "u", "namespace": "default", "object": {object}}}}}"#);
+        let response = webhook.review(BUSY_PATH, body).await;
+        assert_eq!(response["allowed"], true, "{name}");
+        assert!(response["patch"].is_null(), "{name}");
+    }
 }
 
 #[tokio::test]

@@ -304,7 +304,7 @@ fn end_of_recovery_hold(
 ///
 /// The object must be the owner that the rule resolves, be namespaced, and have no other unfinished pod that a rule
 /// selects: a hold does not authorize deleting whatever it specifies. Unless the owner is terminating, a hold that
-/// stays pending stops blocking the eviction (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
+/// stays pending stops blocking the eviction (`RETIRE_PICKUP_TIMEOUT` in `crate::eviction`).
 fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action> {
     let (OwnerLookup::Owner(owner), Some(owner_rule)) = (observed.owner, &observed.rule.spec.owner)
     else {

@@ -2,6 +2,7 @@
 //! then serve the next valid request.
 
 use super::*;
+use crate::testing::hostile::{nested, nested_maps, unparsable_objects};
 use crate::tests::OTHER_PATH;
 use crate::{CANARY_PATH, EVICTION_PATH, PODS_PATH};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -12,21 +13,6 @@ const PATHS: [&str; 4] = [EVICTION_PATH, CANARY_PATH, PODS_PATH, OTHER_PATH];
 
 /// Maximum size of a response to an invalid request. The server must not echo untrusted input in full.
 const MAX_RESPONSE_BYTES: usize = 512;
-
-/// A nesting depth that would overflow the stack of a recursive parser.
-const NESTING_DEPTH: usize = 100_000;
-
-fn nested() -> String {
-    format!("{}{}", "[".repeat(NESTING_DEPTH), "]".repeat(NESTING_DEPTH))
-}
-
-fn nested_maps() -> String {
-    format!(
-        "{}1{}",
-        r#"{"a":"#.repeat(NESTING_DEPTH),
-        "}".repeat(NESTING_DEPTH)
-    )
-}
 
 #[tokio::test]
 async fn invalid_review_gets_short_400_and_server_recovers() {
@@ -169,42 +155,7 @@ async fn unknown_fields_do_not_affect_the_response() {
 #[tokio::test]
 async fn unparsable_objects_are_allowed_unchanged() {
     let server = start_webhook(quick()).await;
-    let huge = "x".repeat(1 << 20);
-    let table = [
-        ("deep lists", nested()),
-        ("deep maps", nested_maps()),
-        (
-            "a deep label",
-            format!(
-                r#"{{"metadata": {{"name": "web", "labels": {{"a": {}}}}}}}"#,
-                nested()
-            ),
-        ),
-        (
-            "deep options",
-            format!(r#"{{"deleteOptions": {}}}"#, nested_maps()),
-        ),
-        (
-            "deep affinity",
-            format!(r#"{{"spec": {{"affinity": {}}}}}"#, nested_maps()),
-        ),
-        (
-            "deep responders",
-            format!(r#"{{"spec": {{"evictionResponders": {}}}}}"#, nested()),
-        ),
-        (
-            "a duplicate key",
-            r#"{"metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.to_owned(),
-        ),
-        (
-            "a huge name",
-            format!(r#"{{"metadata": {{"name": "{huge}", "namespace": "{huge}"}}}}"#),
-        ),
-        (
-            "a huge target",
-            format!(r#"{{"metadata": {{"name": "web"}}, "target": {{"name": "{huge}"}}}}"#),
-        ),
-    ];
+    let table = unparsable_objects();
     for (protocol, mut client) in server.clients().await.into_iter().enumerate() {
         for path in PATHS {
             for (name, object) in &table {

@@ -439,7 +439,7 @@ impl World {
         Ok(())
     }
 
-    /// Applies the bounds and reasons of `docs/concepts/handovers.md`, independently of the code under test.
+    /// Applies the bounds and reasons of a wait, independently of the code under test.
     fn may_wait(&self, victim: &PodView) -> bool {
         let is_controller_unable = self.rejects(Write::HoldStatus);
         let grace = if is_controller_unable { 30 } else { RETRY };
