@@ -10,9 +10,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -75,9 +75,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -91,9 +91,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 data:
   config.yaml: |
     evictionHold:
@@ -162,9 +162,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 rules:
   # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
@@ -277,9 +277,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 ---
 # Source: belay/templates/user-roles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -290,9 +290,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -310,9 +310,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -331,9 +331,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 rules:
   # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
@@ -416,9 +416,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -438,9 +438,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -461,9 +461,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 rules:
   # Creates and renews the CA.
   - apiGroups: [""]
@@ -498,9 +498,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 rules:
   # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
@@ -519,9 +519,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -542,9 +542,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -565,9 +565,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   type: ClusterIP
   selector:
@@ -592,9 +592,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   type: ClusterIP
   selector:
@@ -620,9 +620,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   type: ClusterIP
   selector:
@@ -648,9 +648,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -676,8 +676,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: belay-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: belay-0.8.0
     spec:
       serviceAccountName: belay-controller
       automountServiceAccountToken: true
@@ -715,7 +715,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "images.example.com/belay-dev/belay:0.7.0"
+          image: "images.example.com/belay-dev/belay:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -804,9 +804,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -832,9 +832,9 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.7.0
+        app.kubernetes.io/version: 0.8.0
         belay.dev/supports-detach: "true"
-        helm.sh/chart: belay-0.7.0
+        helm.sh/chart: belay-0.8.0
     spec:
       serviceAccountName: belay-webhook
       automountServiceAccountToken: true
@@ -872,7 +872,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "images.example.com/belay-dev/belay:0.7.0"
+          image: "images.example.com/belay-dev/belay:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -960,9 +960,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 webhooks:
   # The caBundle is not rendered; see the ValidatingWebhookConfiguration.
   - name: pod.handover.belay.dev
@@ -1012,9 +1012,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 webhooks:
   # The caBundle is not rendered. The controller or cert-manager's cainjector owns the field, and a rendered value, even
   # an empty one, would conflict with it.
@@ -1153,9 +1153,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1439,9 +1439,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1552,9 +1552,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   policyName: belay-limits
   validationActions: [Deny]
@@ -1568,9 +1568,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
 spec:
   policyName: belay-warnings
   validationActions: [Warn]
@@ -1586,9 +1586,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-10"
@@ -1606,9 +1606,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-10"
@@ -1625,9 +1625,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1686,9 +1686,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1713,9 +1713,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1739,9 +1739,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1766,9 +1766,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1796,9 +1796,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1821,9 +1821,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1848,9 +1848,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1868,7 +1868,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-5047be13
+  name: belay-probe-9833e1c2
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1876,8 +1876,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: belay
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: belay-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1896,7 +1896,7 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "images.example.com/belay-dev/belay:0.7.0"
+      image: "images.example.com/belay-dev/belay:0.8.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
@@ -1930,16 +1930,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-76638afd
+  name: belay-cleanup-878b5902
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
@@ -1959,8 +1959,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: belay-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: belay-0.8.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-cleanup
@@ -1975,7 +1975,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "images.example.com/belay-dev/belay:0.7.0"
+          image: "images.example.com/belay-dev/belay:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -2011,16 +2011,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-b7d31673
+  name: belay-leftovers-02d56014
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.7.0
+    helm.sh/chart: belay-0.8.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
@@ -2040,8 +2040,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: belay-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: belay-0.8.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-leftovers
@@ -2056,7 +2056,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "images.example.com/belay-dev/belay:0.7.0"
+          image: "images.example.com/belay-dev/belay:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup

@@ -439,7 +439,7 @@ fn integers_can_have_every_form_that_kubectl_accepts() {
 #[test]
 fn error_for_a_time_quotes_no_part_of_it() {
     let node = "apiVersion: v1\nkind: Node\nmetadata: {name: a, creationTimestamp: Qsecret}\n";
-    let error = read_bytes("f", node.as_bytes()).unwrap_err().to_string();
+    let error = read_bytes("f", node.as_bytes()).unwrap_err();
     assert!(
         error.contains("expected a time") && !error.contains('Q'),
         "{error}"
