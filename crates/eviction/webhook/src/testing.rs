@@ -15,6 +15,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
+use axum::extract::DefaultBodyLimit;
 use belay_cache::index::{Index, IndexSink, ObservedNode, Policy, PolicyTarget};
 use belay_cache::project;
 use belay_cache::settings::Settings;
@@ -162,7 +163,8 @@ impl Webhook {
     }
 
     pub fn router(&self) -> Router {
-        router(&self.handlers, self.others.clone())
+        // The server has its own limit, and disables axum's in the same way.
+        router(&self.handlers, self.others.clone()).layer(DefaultBodyLimit::disable())
     }
 
     pub async fn post(

@@ -17,7 +17,7 @@ pub fn nested_maps() -> String {
 
 /// Returns values for the `object` of a request, each with its name.
 pub fn unparsable_objects() -> [(&'static str, String); 9] {
-    let huge = "x".repeat(1 << 19);
+    let huge = "x".repeat(1 << 20);
     [
         ("deep lists", nested()),
         ("deep maps", nested_maps()),
