@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 
 use belay_objects::{FitQuery, InstanceType, Kind, Object, Offering, Options};
 use jiff::Timestamp;
-#[cfg(test)]
-use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
@@ -23,16 +21,8 @@ use crate::fit::{FitReport, fit};
 use crate::model::Cluster;
 use crate::template::{TemplateReport, templates};
 
-/// Returns a proptest configuration with a fixed seed. To try other cases, run
-/// `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-scheduler`.
 #[cfg(test)]
-pub(crate) fn runner(cases: u32) -> Config {
-    Config {
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1),
-        ..Config::with_cases(cases)
-    }
-}
+pub(crate) use belay_testing::runner;
 
 /// The current time in tests.
 pub const NOW: &str = "2026-12-24T12:00:00Z";

@@ -7,9 +7,9 @@
 #[cfg(test)]
 mod tests;
 
-use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use std::ops::ControlFlow;
 
+use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use jiff::SignedDuration;
 
 use super::hold_status::release;
