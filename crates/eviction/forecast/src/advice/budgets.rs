@@ -16,6 +16,9 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
     let index = inventory.pod(pod).workload;
     let object = &inventory.budget(budget).object;
 
+    if let Some(violation) = object.spec.violation() {
+        return comment(&format!("{violation}."));
+    }
     if let Some(operator) = inventory.operator_of(pod) {
         return comment(&format!(
             "{} opens the budget only during a drain. Drain these nodes with kubectl, or let the eviction client \

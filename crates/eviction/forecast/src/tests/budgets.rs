@@ -67,6 +67,22 @@ fn blocked_drain_has_the_first_reason_that_applies() {
 }
 
 #[test]
+fn invalid_limit_is_reported_as_the_cause() {
+    for limit in [json!("1"), json!("1_000"), json!(-1)] {
+        let forecast = Cluster::new(2)
+            .web(&[1, 2])
+            .budget("web", json!({"minAvailable": limit}))
+            .drain(&["n1"]);
+        let finding = &forecast.findings[0];
+        assert!(
+            finding.message.contains("because it is invalid"),
+            "{finding:?}"
+        );
+        assert!(finding.fix.contains("limit must be"), "{finding:?}");
+    }
+}
+
+#[test]
 fn denied_pod_is_evicted_at_the_first_retry_after_its_budget_reopens() {
     let cluster = Cluster::new(2)
         .web(&[1, 1])

@@ -10,11 +10,7 @@ use crate::model::pod_budget::BudgetCause;
 /// Explains why a budget allows no disruption. `pods` counts the selected pods that are not terminating, finished or
 /// bound to an unknown node, and `unready` has the sorted names of the unready ones.
 pub(super) fn cause(budget: &PodDisruptionBudget, pods: u32, unready: &[String]) -> BudgetCause {
-    let has_failed = budget
-        .status
-        .conditions
-        .iter()
-        .any(|condition| condition.reason == "SyncFailed");
+    let has_failed = budget.has_failed_to_sync();
     let never_allows = allowed_when_healthy(budget, pods) == 0;
 
     let name = format!("{}/{}", budget.metadata.namespace, budget.metadata.name);
