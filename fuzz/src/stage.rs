@@ -24,8 +24,8 @@ use belay_cost_controller::bindings::BindingHandler;
 use belay_cost_controller::metrics::CostMetrics;
 use belay_execute_controller::steering::STEERING_PATH;
 use belay_holds::lifecycle;
+use belay_holds::new_pod::NewPod;
 use belay_metrics::Metrics;
-use belay_webhook::pods;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::review::Review;
 use belay_webhook::{Disabled, Handler};
@@ -180,8 +180,8 @@ impl Stage {
             .ok()
             .and_then(|review| Some(review.request?.uid.into_owned()));
         // Most fields of a new pod are skipped without validation.
-        let readable_pod = Review::<pods::Pod<'_>>::parse_with_object(body)
-            .and_then(|review| Some(review.request?.uid));
+        let readable_pod =
+            Review::<NewPod>::parse_with_object(body).and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();
         for path in [EVICTION_PATH, STEERING_PATH].into_iter().chain(MUTATING) {

@@ -6,27 +6,44 @@ use belay_kube_rules::taints;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::view::NodeView;
 
 /// A pod that is being created. The API server has applied its defaults.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Deserialize)]
 pub struct NewPod {
+    #[serde(default)]
     pub metadata: Metadata,
-    pub(crate) spec: Spec,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct Metadata {
-    pub labels: BTreeMap<String, String>,
-    pub(crate) annotations: Option<BTreeMap<String, String>>,
+    /// Required, because a patch for a pod without a spec would fail.
+    pub spec: Spec,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Spec {
+pub struct Metadata {
+    pub labels: BTreeMap<String, String>,
+    pub annotations: Option<BTreeMap<String, String>>,
+    owner_references: Option<Vec<Owner>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Owner {
+    kind: String,
+    name: String,
+    controller: Option<bool>,
+}
+
+/// The raw fields are parsed only for the few pods that Belay changes.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Spec {
+    pub node_name: Option<String>,
+    pub affinity: Option<Box<RawValue>>,
+    pub topology_spread_constraints: Option<Box<RawValue>>,
+    pub eviction_responders: Option<Box<RawValue>>,
+    pub scheduling_group: Option<Box<RawValue>>,
     pub(crate) containers: Vec<Container>,
     pub(crate) init_containers: Vec<Container>,
     pub(crate) host_network: bool,
@@ -81,6 +98,14 @@ struct Toleration {
 }
 
 impl NewPod {
+    /// Returns the name of the ReplicaSet that controls the pod.
+    pub fn replica_set(&self) -> Option<&str> {
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        let owner =
+            owners.find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
+        Some(&owner.name)
+    }
+
     /// Returns whether the node's cordon or one of its taints keeps the pod away. A toleration for the key, or for all
     /// keys, is assumed to match.
     pub fn is_excluded_from(&self, node: &NodeView) -> bool {

@@ -318,7 +318,7 @@ impl Route {
             && let Some(review) = Review::parse_with_object(body)
             && let Some(request) = &review.request
         {
-            let answer = pods::answer(&self.handlers, request, body);
+            let answer = pods::answer(&self.handlers, request);
             record_latency();
             return reply(&answer, review.api_version.as_deref(), &request.uid);
         }

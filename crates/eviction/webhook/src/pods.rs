@@ -7,7 +7,6 @@
 //! allowed unchanged.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use belay_holds::new_pod::NewPod;
 use belay_holds::node_affinity::{self, AffinityPatch};
@@ -15,81 +14,34 @@ use belay_holds::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
-use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, Review, append};
+use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, append};
 use belay_cache::index::derive_workload_name;
 use belay_cache::populate::REPLICA_SETS_WATCH;
 use belay_cache::project::busy::MIRROR_ANNOTATION;
 use belay_cache::settings::Settings;
 
-/// The fields of a new pod that the handler reads.
-#[derive(Debug, Deserialize)]
-pub struct Pod<'a> {
-    #[serde(borrow, default)]
-    metadata: Meta<'a>,
-    /// A pod without a spec is not patched.
-    #[serde(borrow)]
-    spec: Option<Spec<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Meta<'a> {
-    labels: Option<BTreeMap<String, String>>,
-    #[serde(borrow)]
-    annotations: Option<BTreeMap<String, &'a RawValue>>,
-    owner_references: Option<Vec<Owner>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Owner {
-    kind: String,
-    name: String,
-    controller: Option<bool>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Spec<'a> {
-    #[serde(borrow)]
-    affinity: Option<&'a RawValue>,
-    #[serde(borrow, rename = "topologySpreadConstraints")]
-    topology_spread: Option<&'a RawValue>,
-    node_name: Option<String>,
-    #[serde(borrow)]
-    eviction_responders: Option<&'a RawValue>,
-    #[serde(borrow)]
-    scheduling_group: Option<&'a RawValue>,
-}
-
-/// Handles the review of a pod creation. `body` is the complete review.
-pub fn answer(
-    handlers: &Handlers,
-    request: &Request<'_, Pod<'_>>,
-    body: &[u8],
-) -> AdmissionResponse {
+/// Handles the review of a pod creation.
+pub fn answer(handlers: &Handlers, request: &Request<'_, NewPod>) -> AdmissionResponse {
     let settings = handlers.settings.load();
     if !settings.hold_enabled || !handlers.is_synced() {
         return AdmissionResponse::default();
     }
 
     let patch = request.object.as_ref().and_then(|pod| {
-        let workload = pod.workload()?;
+        let workload = workload(pod)?;
         let creation = Creation {
             handlers,
             settings: &settings,
             namespace: request.namespace.as_deref()?,
             workload: &workload,
             pod,
-            spec: pod.spec.as_ref()?,
             is_dry_run: request.is_dry_run(),
         };
-        creation.patch(body)
+        creation.patch()
     });
     AdmissionResponse {
         patch,
@@ -97,22 +49,15 @@ pub fn answer(
     }
 }
 
-impl Pod<'_> {
-    fn is_mirror(&self) -> bool {
-        self.metadata
-            .annotations
-            .as_ref()
-            .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION))
-    }
+fn is_mirror(pod: &NewPod) -> bool {
+    let annotations = pod.metadata.annotations.as_ref();
+    annotations.is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION))
+}
 
-    /// Returns the qualified name of the pod's workload.
-    fn workload(&self) -> Option<Cow<'_, str>> {
-        let mut owners = self.metadata.owner_references.iter().flatten();
-        let replica_set =
-            owners.find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
-        let label = |key: &str| self.metadata.labels.as_ref()?.get(key).map(String::as_str);
-        derive_workload_name(&replica_set.name, label)
-    }
+/// Returns the qualified name of the pod's workload.
+fn workload(pod: &NewPod) -> Option<Cow<'_, str>> {
+    let label = |key: &str| pod.metadata.labels.get(key).map(String::as_str);
+    derive_workload_name(pod.replica_set()?, label)
 }
 
 /// The creation of a pod of a Deployment or a Rollout.
@@ -122,19 +67,19 @@ struct Creation<'a> {
     namespace: &'a str,
     /// The qualified name of the workload.
     workload: &'a str,
-    pod: &'a Pod<'a>,
-    spec: &'a Spec<'a>,
+    pod: &'a NewPod,
     is_dry_run: bool,
 }
 
 impl Creation<'_> {
     /// Returns the JSON Patch, or `None` if the pod remains unchanged.
-    fn patch(&self, body: &[u8]) -> Option<Vec<u8>> {
+    fn patch(&self) -> Option<Vec<u8>> {
         let Self {
             handlers,
             settings,
             namespace,
             workload,
+            pod,
             ..
         } = *self;
         let index = &handlers.index;
@@ -143,27 +88,25 @@ impl Creation<'_> {
             && index.protects_new_pod(namespace, workload, &settings.default_policy);
         // A pod with a node name bypasses the scheduler.
         let is_replacement =
-            self.spec.node_name.is_none() && index.is_in_handover(namespace, workload);
-        if !(is_protected || is_replacement) || self.pod.is_mirror() || self.may_be_rejected() {
+            pod.spec.node_name.is_none() && index.is_in_handover(namespace, workload);
+        if !(is_protected || is_replacement) || is_mirror(pod) || self.may_be_rejected() {
             return None;
         }
-
-        // Few pods get this far, so only they are parsed a second time.
-        let review: Review<'_, NewPod> = serde_json::from_slice(body).ok()?;
-        let new_pod = review.request?.object?;
 
         let mut additions = Vec::new();
         let mut nodes = Vec::new();
         if is_replacement {
-            nodes = index.nodes_to_avoid(namespace, workload, &new_pod);
+            nodes = index.nodes_to_avoid(namespace, workload, pod);
             additions.extend(self.spread_without_held_pods().unwrap_or_default());
         }
         if is_protected {
             additions.extend(self.responder());
-            additions.extend(self.sleep(&new_pod));
+            additions.extend(self.sleep());
         }
 
-        let own_affinity = parse_optional(self.spec.affinity).ok()?.unwrap_or_default();
+        let own_affinity = parse_optional(pod.spec.affinity.as_deref())
+            .ok()?
+            .unwrap_or_default();
         let affinity = node_affinity::patch(&nodes, &own_affinity);
         if affinity.is_some() {
             handlers.metrics.affinity_added();
@@ -193,8 +136,8 @@ impl Creation<'_> {
         if !self.settings.default_policy.settings.can_mark_pods() {
             return None;
         }
-        let constraints: Vec<Value> =
-            serde_json::from_str(self.spec.topology_spread?.get()).ok()?;
+        let raw = self.pod.spec.topology_spread_constraints.as_ref()?;
+        let constraints: Vec<Value> = serde_json::from_str(raw.get()).ok()?;
         Some(topology_spread::ignore_held_pods(&constraints))
     }
 
@@ -204,8 +147,9 @@ impl Creation<'_> {
             return None;
         }
 
-        let responders = parse_optional(self.spec.eviction_responders).ok()?;
-        let group = parse_optional(self.spec.scheduling_group).ok()?;
+        let spec = &self.pod.spec;
+        let responders = parse_optional(spec.eviction_responders.as_deref()).ok()?;
+        let group = parse_optional(spec.scheduling_group.as_deref()).ok()?;
         let operation = lifecycle::entry(responders.as_ref(), group.as_ref())?;
         if !self.is_dry_run {
             self.handlers.metrics.responder_added();
@@ -214,16 +158,16 @@ impl Creation<'_> {
     }
 
     /// Returns the operations that add the `preStop` sleep.
-    fn sleep(&self, pod: &NewPod) -> Vec<AddOperation> {
+    fn sleep(&self) -> Vec<AddOperation> {
         let index = &self.handlers.index;
-        if !index.has_service(self.namespace, &pod.metadata.labels) {
+        if !index.has_service(self.namespace, &self.pod.metadata.labels) {
             return Vec::new();
         }
 
         let default = &self.settings.default_policy;
         let now = self.handlers.clock.now().wall;
         match index.pre_stop_seconds(self.namespace, self.workload, default, now) {
-            Some(seconds) => pre_stop::patch(pod, seconds),
+            Some(seconds) => pre_stop::patch(self.pod, seconds),
             None => Vec::new(),
         }
     }

@@ -26,15 +26,9 @@ fn workload_is_derived_from_controlling_replica_set() {
         ("other", json!([set]), None),
     ];
     for (label, owners, expected) in table {
-        let text =
-            json!({"metadata": {"labels": {label: "a"}, "ownerReferences": owners}}).to_string();
-        assert_eq!(
-            serde_json::from_str::<Pod<'_>>(&text)
-                .unwrap()
-                .workload()
-                .as_deref(),
-            expected,
-            "{text}"
-        );
+        let pod =
+            json!({"metadata": {"labels": {label: "a"}, "ownerReferences": owners}, "spec": {}});
+        let parsed = serde_json::from_value(pod.clone()).unwrap();
+        assert_eq!(workload(&parsed).as_deref(), expected, "{pod}");
     }
 }

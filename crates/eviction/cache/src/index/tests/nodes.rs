@@ -251,7 +251,7 @@ fn replacement_pod_query_lists_nodes_being_removed() {
         |pod| index.nodes_to_avoid("n", "x", &serde_json::from_value(pod).unwrap());
     let tolerant = serde_json::json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
     assert_eq!(nodes_to_avoid(tolerant), ["a", "b"]);
-    assert_eq!(nodes_to_avoid(serde_json::json!({})), ["a"]);
+    assert_eq!(nodes_to_avoid(serde_json::json!({"spec": {}})), ["a"]);
 }
 
 #[test]
