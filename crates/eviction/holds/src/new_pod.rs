@@ -35,20 +35,26 @@ struct Owner {
     controller: Option<bool>,
 }
 
-/// The raw fields are parsed only for the few pods that Belay changes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+/// The raw fields are parsed only for the few pods that Belay changes. With a default for the whole struct, serde would
+/// also accept an empty array, to which no patch applies.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Spec {
     pub node_name: Option<String>,
     pub affinity: Option<Box<RawValue>>,
     pub topology_spread_constraints: Option<Box<RawValue>>,
     pub eviction_responders: Option<Box<RawValue>>,
     pub scheduling_group: Option<Box<RawValue>>,
+    #[serde(default)]
     pub(crate) containers: Vec<Container>,
+    #[serde(default)]
     pub(crate) init_containers: Vec<Container>,
+    #[serde(default)]
     pub(crate) host_network: bool,
+    #[serde(default)]
     pub(crate) resource_claims: Vec<IgnoredAny>,
     pub(crate) termination_grace_period_seconds: Option<i64>,
+    #[serde(default)]
     tolerations: Vec<Toleration>,
 }
 

@@ -218,6 +218,11 @@ async fn new_pod_avoids_node_of_held_pod_during_handover() {
         webhook.review(PODS_PATH, empty.to_string()).await["patch"].is_null(),
         "patched a pod without a spec"
     );
+    empty["request"]["object"]["spec"] = json!([]);
+    assert!(
+        webhook.review(PODS_PATH, empty.to_string()).await["patch"].is_null(),
+        "patched a spec that is an array"
+    );
     let mut mirror = review.clone();
     mirror["request"]["object"]["metadata"]["annotations"] =
         json!({"kubernetes.io/config.mirror": "x"});
