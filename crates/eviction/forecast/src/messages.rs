@@ -90,7 +90,7 @@ pub(crate) fn multiple_budgets(
 pub(crate) fn allows_none(inventory: &Inventory<'_>, budget: BudgetIndex) -> String {
     let is_invalid = inventory.budget(budget).object.spec.violation().is_some();
     let cause = match inventory.counts(budget) {
-        None if is_invalid => "because it is invalid",
+        _ if is_invalid => "because it is invalid",
         None => {
             "because Kubernetes cannot count its pods (SyncFailed). It selects a pod whose controller has no scale \
             subresource, such as a running or finished pod of a Job"

@@ -79,7 +79,7 @@ pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Opt
 
     let first_budget = *inventory.budgets.of(pod).first()?;
     let budget = inventory.budget(first_budget);
-    if budget.pods.len() != members.len() {
+    if budget.pods.len() != members.len() || budget.object.spec.violation().is_some() {
         return None;
     }
     let counts_at_minimum = budget.counts(&|_| {

@@ -162,9 +162,10 @@ impl Candidates<'_> {
         let selected = self.overlaps.selected(budget);
 
         // There is no fix for a budget that protects running work, is part of an operator's protocol, has no valid
-        // status, or selects only some of the workload's healthy pods.
+        // spec or status, or selects only some of the workload's healthy pods.
         if selected.has_task
             || inventory.budget(budget).object.operator().is_some()
+            || inventory.budget(budget).object.spec.violation().is_some()
             || inventory.counts(budget).is_none()
             || inventory.selects_part_of(budget, self.workload)
         {

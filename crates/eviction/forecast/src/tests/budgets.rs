@@ -68,7 +68,7 @@ fn blocked_drain_has_the_first_reason_that_applies() {
 
 #[test]
 fn invalid_limit_is_reported_as_the_cause() {
-    for limit in [json!("1"), json!("1_000"), json!(-1)] {
+    for limit in [json!("1"), json!("1_000"), json!(-1), json!("150%")] {
         let forecast = Cluster::new(2)
             .web(&[1, 2])
             .budget("web", json!({"minAvailable": limit}))
