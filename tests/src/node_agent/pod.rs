@@ -21,6 +21,9 @@ use crate::clock;
 /// Delay after a failed write, which usually means that a test is restarting the API server.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// How often a kubelet corrects a status that another client has changed (`pkg/kubelet/status`, `syncPeriod`).
+const STATUS_SYNC_PERIOD: Duration = Duration::from_secs(10);
+
 /// The simulation of one pod. Dropping it kills the pod's containers immediately.
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -148,6 +151,7 @@ async fn run_pod(
     let writer = StatusWriter::start(pods.clone(), pod.name_any());
     let (started, mut transitions, mut containers_done) =
         (clock::time(), Transitions::default(), false);
+    let mut status_sync = tokio::time::interval(STATUS_SYNC_PERIOD);
     loop {
         let current = updates.borrow_and_update().clone();
         let deadline = deadline_of(&current);
@@ -164,9 +168,6 @@ async fn run_pod(
         );
         init::add_status(&mut patch, &current, &started, initialized.get());
         writer.set_desired(patch);
-        if status::has_stale_readiness(&current, &states_now) {
-            writer.repeat();
-        }
         if containers_done {
             writer.flush().await;
             wait_for_deletion(&mut updates).await;
@@ -177,6 +178,7 @@ async fn run_pod(
             () = &mut containers => containers_done = true,
             () = states.changed.notified() => {}
             changed = updates.changed() => if changed.is_err() { return },
+            _ = status_sync.tick() => if status::has_stale_readiness(&current, &states_now) { writer.repeat() },
         }
     }
 }
