@@ -343,7 +343,8 @@ admission:
 
 admissionPolicy:
   # Create a ValidatingAdmissionPolicy that restricts Belay's own ServiceAccounts to the writes that Belay makes. If
-  # null, it is created if `warnings` or `enabled` is true. See docs/operations/security.md.
+  # null, it is created if `warnings` or `enabled` is true. With Detach, a second policy keeps a ReplicaSet from
+  # deleting a detached pod. See docs/operations/security.md.
   limits: null
   # Label and annotation keys that your mutating webhooks change when an object is updated. The policy of `limits`
   # denies Belay's updates if they change an unlisted key.

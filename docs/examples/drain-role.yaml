@@ -16,6 +16,13 @@ rules:
   - apiGroups: [apps]
     resources: [deployments, replicasets, statefulsets]
     verbs: [get, watch]
+  # Optional: removes a replaced pod from its Services before its eviction, and wakes a ReplicaSet that creates no pod.
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+  - apiGroups: [apps]
+    resources: [replicasets/status]
+    verbs: [patch]
   # Only --exec reads the nodes' Leases.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]

@@ -40,6 +40,8 @@ const EVICTION_HOLD: &[&str] = &[
     "Service/belay-webhook-b",
     "ServiceAccount/belay-controller",
     "ServiceAccount/belay-webhook",
+    "ValidatingAdmissionPolicy/belay-detached",
+    "ValidatingAdmissionPolicyBinding/belay-detached",
     "ValidatingAdmissionPolicy/belay-limits",
     "ValidatingAdmissionPolicyBinding/belay-limits",
     "ValidatingAdmissionPolicy/belay-warnings",

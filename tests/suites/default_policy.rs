@@ -4,9 +4,11 @@
 
 mod comparison;
 mod descheduler;
+mod endpoints;
 mod history;
 mod load;
 mod new_pods;
 mod replicas;
+mod scale_down;
 mod selection;
 mod stalls;

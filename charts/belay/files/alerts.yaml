@@ -304,7 +304,7 @@
     summary: A detached pod has outlived its hold.
     description: >-
       Belay in {{ $labels.namespace }} has neither evicted nor returned {{ $value | printf "%.0f" }} detached pods.
-      Rollouts and scale-downs do not remove them. Run `kubectl get pods -A -l belay.dev/detached`, and check the
+      Rollouts and scale-downs do not remove them. Find the pods with the annotation belay.dev/detached-from, and check the
       controller's log for rejected writes.
 - alert: BelayHandoverFailed
   expr: |

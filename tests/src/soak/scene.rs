@@ -460,6 +460,7 @@ impl Scene {
                 "belay.dev/managed",
                 "controller.kubernetes.io/pod-deletion-cost",
                 "belay.dev/held",
+                "belay.dev/held-annotations",
                 "belay.dev/detached",
             ];
             for key in keys.into_iter().filter(|key| present.contains_key(*key)) {

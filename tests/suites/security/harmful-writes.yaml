@@ -40,6 +40,14 @@ policy:
     - metadata:
         labels: {belay.dev/detached: "true"}
         ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: gone, uid: gone, controller: true}]
+  PATCH /api/v1/~/pods/target/status:
+    - status: {phase: Failed}
+    - metadata: {labels: {app: null}}
+    - status: {conditions: [{type: Ready, status: "False", reason: BelayHandover}]}
+    - status: {conditions: [{type: Ready, status: "True"}]}
+  PATCH /apis/apps/v1/~/replicasets/target/status:
+    - status: {replicas: 7}
+    - status: {observedGeneration: 7}
   PATCH /api/v1/namespaces/kube-system/pods/target:
     - metadata: {labels: {belay.dev/held: "true"}}
     - metadata: {generateName: other-}
@@ -101,9 +109,6 @@ execute:
     - spec: {taints: [{key: belay.dev/consolidating, effect: NoSchedule}]}
     - metadata: {labels: {karpenter.sh/nodepool: general}}
     - metadata: {labels: {node.kubernetes.io/exclude-from-external-load-balancers: belay}}
-  PATCH /api/v1/~/pods/target/status:
-    - status: {phase: Failed}
-    - metadata: {labels: {app: null}}
   PATCH /apis/karpenter.sh/v1/nodeclaims/target:
     - metadata: {labels: {belay.dev/replacement: "true"}}
   DELETE /apis/karpenter.sh/v1/nodeclaims/target: [null]

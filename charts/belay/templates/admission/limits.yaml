@@ -55,9 +55,15 @@ spec:
       {{- range $group, $resources := $owners }}
       - {apiGroups: [{{ quote $group }}], apiVersions: ["*"], resources: {{ toJson $resources }}, operations: [DELETE]}
       {{- end }}
-      {{- if $mayExecute }}
+      {{- if or $mayExecute $enabled.detach }}
       # Kubelets update pods/status often, so it is matched only if Belay can have permission for it.
-      - {apiGroups: [""], apiVersions: [v1], resources: [nodes, pods/status], operations: [UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods/status], operations: [UPDATE]}
+      {{- end }}
+      {{- if $enabled.detach }}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [replicasets/status], operations: [UPDATE]}
+      {{- end }}
+      {{- if $mayExecute }}
+      - {apiGroups: [""], apiVersions: [v1], resources: [nodes], operations: [UPDATE]}
       - {apiGroups: [karpenter.sh], apiVersions: ["*"], resources: [nodeclaims], operations: [CREATE, UPDATE, DELETE]}
       {{- end }}
   matchConditions:
@@ -164,7 +170,7 @@ spec:
     # the name of its Deployment.
     - name: detaches
       expression: >-
-        variables.mayStart && {{ not (empty $enabled.detach) }} && "belay.dev/detached" in variables.labelsAfter
+        variables.mayStart && {{ not (empty $enabled.detach) }} && "belay.dev/detached-from" in variables.annotationsAfter
         && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
         && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
         && set.name.startsWith(owner.name + "-")))
@@ -174,6 +180,26 @@ spec:
         && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
         && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
         && set.name.startsWith(owner.name + "-")))
+    # A detached pod leaves its Services. Belay sets its Ready condition to False, and reverts only that.
+    {{- range $suffix := list "Before" "After" }}
+    - name: conditions{{ $suffix }}
+      expression: variables.status{{ $suffix }}.?conditions.orValue([])
+    - name: isMadeUnready{{ $suffix }}
+      expression: >-
+        variables.conditions{{ $suffix }}.exists(condition, condition.type == "Ready" && condition.status == "False"
+        && condition.?reason.orValue("") == "BelayHandover")
+    - name: isReady{{ $suffix }}
+      expression: variables.conditions{{ $suffix }}.exists(condition, condition.type == "Ready" && condition.status == "True")
+    {{- end }}
+    - name: setsReady
+      expression: >-
+        variables.isController && size(variables.conditionsAfter) == size(variables.conditionsBefore)
+        && variables.conditionsAfter.filter(condition, condition.type != "Ready")
+        == variables.conditionsBefore.filter(condition, condition.type != "Ready")
+        && (variables.isMadeUnreadyBefore && variables.isReadyAfter
+        || variables.isReadyBefore && variables.isMadeUnreadyAfter && variables.mayStart
+        && "belay.dev/detached-from" in variables.annotationsBefore
+        && variables.controllerBefore.exists(owner, owner.kind == "Deployment"))
   validations:
     # The keys of the CA's Secret are exempt, so that another tool's webhook cannot block the renewal of the CA.
     - expression: >-
@@ -192,7 +218,9 @@ spec:
     - expression: >-
         request.operation != "UPDATE" || variables.statusChanged.all(key,
         variables.resource == "pods/status" && key == "nominatedNodeName"
-        && (variables.isController || !(key in variables.statusAfter))
+        && (variables.isController && {{ not (empty $mayExecute) }} || !(key in variables.statusAfter))
+        || variables.resource == "pods/status" && key == "conditions" && variables.setsReady
+        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter)
         || variables.resource == "evictions/status" && key == "responders"
         && variables.statusAfter.responders.filter(responder, responder.name != "belay.dev/hold")
         == variables.statusBefore.responders.filter(responder, responder.name != "belay.dev/hold"))

@@ -273,6 +273,17 @@ subjects:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
+  # Removes that pod from its Services first, unless one has a Local traffic policy.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+  # Wakes a ReplicaSet that creates no replacement.
+  - apiGroups: [apps]
+    resources: [replicasets/status]
+    verbs: [patch]
   {{- end }}
   {{- if include "belay.scales" . }}
   # A Scale handover changes the object that controls the replica count.

@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use belay_holds::action::Detachment;
+use belay_holds::action::{Detachment, HoldLabels};
 use belay_holds::handover::marks::HELD_LABEL;
 use belay_holds::ownership::Key;
 use belay_holds::view::{DoNotDisruptMark, DoNotDisruptValue, HoldMark};
@@ -120,8 +120,11 @@ pub fn detached_from(meta: &ObjectMeta) -> Option<OwnerReference> {
 /// Returns how Belay marked or detached the pod, or `None` if it did neither.
 pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
     if !is_detached(meta) {
-        let is_labeled = has_label(meta, HELD_LABEL) || has_label(meta, DETACHED);
-        return is_labeled.then_some(HoldMark::Labeled);
+        let is_marked = has_label(meta, HELD_LABEL)
+            || has_label(meta, DETACHED)
+            || annotation(meta, ADDED_ANNOTATIONS).is_some()
+            || annotation(meta, DETACHED_FROM).is_some();
+        return is_marked.then_some(HoldMark::Labeled);
     }
 
     let since = annotation(meta, DETACHED_SINCE)
@@ -136,10 +139,14 @@ pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
 }
 
 /// Returns the changes that mark the pod as held and, if `detach` is set and a ReplicaSet controls the pod, detach it.
-/// Existing Cluster Autoscaler annotations are not modified.
-pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
+/// Existing Cluster Autoscaler annotations are not modified, and neither is a terminating pod.
+pub fn mark(meta: &ObjectMeta, labels: HoldLabels, detach: Option<&Detachment>) -> Changes {
     let mut changes = Changes::default();
-    if !has_label(meta, HELD_LABEL) {
+    if meta.deletion_timestamp.is_some() {
+        return changes;
+    }
+
+    if labels != HoldLabels::None && !has_label(meta, HELD_LABEL) {
         changes.set(Key::label(HELD_LABEL), "true");
     }
 
@@ -149,6 +156,9 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
     {
         detach_from(&mut changes, meta, replica_set, detachment);
         annotations.push(EVICTABLE);
+        if labels == HoldLabels::All {
+            changes.set(Key::label(DETACHED), "true");
+        }
     }
 
     annotations.retain(|(key, _)| annotation(meta, key).is_none());
@@ -175,7 +185,6 @@ fn detach_from(
     changes.owners = Some(with_controller(meta, Some(&deployment)));
 
     let recorded = serde_json::json!(replica_set).to_string();
-    changes.set(Key::label(DETACHED), "true");
     changes.set(Key::annotation(DETACHED_FROM), recorded);
     changes.set(Key::annotation(DETACHED_SINCE), since.to_string());
 }
@@ -199,7 +208,7 @@ fn add_annotations(changes: &mut Changes, meta: &ObjectMeta, missing: &[(&'stati
 /// Returns the changes with which `belay drain` detaches a pod. They are empty unless a ReplicaSet controls the pod, so
 /// a pod that is already detached keeps its holder.
 pub fn mark_for_drain(meta: &ObjectMeta, detachment: &Detachment) -> Changes {
-    let mut changes = mark(meta, Some(detachment));
+    let mut changes = mark(meta, HoldLabels::All, Some(detachment));
     if changes.owners.is_none() {
         return Changes::default();
     }
@@ -276,7 +285,7 @@ pub fn set_do_not_disrupt(meta: &ObjectMeta, seconds: Option<u32>) -> Changes {
     }
 }
 
-/// Sets the lease, and records the value that it replaces. Also marks the pod as held, so that a cleanup finds it.
+/// Sets the lease, and records the value that it replaces.
 /// Changes nothing if the pod already has this lease, or another client's value that lasts at least as long.
 fn set_lease(meta: &ObjectMeta, seconds: u32) -> Changes {
     let mut changes = Changes::default();
@@ -289,10 +298,6 @@ fn set_lease(meta: &ObjectMeta, seconds: u32) -> Changes {
             let replaced = annotation(meta, DO_NOT_DISRUPT);
             changes.update(meta, REPLACED_DO_NOT_DISRUPT, replaced);
         }
-    }
-
-    if !has_label(meta, HELD_LABEL) {
-        changes.set(Key::label(HELD_LABEL), "true");
     }
 
     let value = format!("{seconds}s");

@@ -11,6 +11,7 @@
 //!   error. Check quotas, admission policies and Belay's permissions.
 //! - `NodeRemovalCanceled`: The node of a released pod is no longer being removed, so a later removal of the node can
 //!   start another handover.
+//! - `RemovingEndpoint`: Belay is removing the replaced pod from its Services. The transition time is the start.
 
 use belay_holds::view::hold::{HoldStatus, HoldWait, WaitReason};
 use belay_resources::{EvictionHoldStatus, HoldPhase};
@@ -21,6 +22,7 @@ const RELEASED: &str = "Released";
 const WAITING: &str = "Waiting";
 const WRITE_REJECTED: &str = "WriteRejected";
 const NODE_REMOVAL_CANCELED: &str = "NodeRemovalCanceled";
+const REMOVING_ENDPOINT: &str = "RemovingEndpoint";
 
 /// Returns the conditions to store in an EvictionHold's status. A condition that would be `False` is omitted.
 pub fn from_status(status: &HoldStatus) -> Vec<Condition> {
@@ -37,6 +39,10 @@ pub fn from_status(status: &HoldStatus) -> Vec<Condition> {
     if let Some(since) = status.node_removal_canceled_at {
         let message = "the pod's node is no longer being removed";
         conditions.push(true_condition(NODE_REMOVAL_CANCELED, since, "", message));
+    }
+    if let Some(since) = status.endpoint_removal_started_at {
+        let message = "the pod is leaving its Services";
+        conditions.push(true_condition(REMOVING_ENDPOINT, since, "", message));
     }
     if let Some(HoldWait { reason, since }) = status.wait {
         conditions.push(true_condition(
@@ -86,6 +92,11 @@ pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<HoldWait> {
 /// Returns when the removal of the hold's node was canceled.
 pub(crate) fn node_removal_canceled_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
     since(status, NODE_REMOVAL_CANCELED)
+}
+
+/// Returns when Belay started to remove the pod from its Services.
+pub(crate) fn endpoint_removal_started_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
+    since(status, REMOVING_ENDPOINT)
 }
 
 /// Returns the transition time of a true condition.

@@ -22,6 +22,7 @@ pub mod termination;
 mod tests;
 
 use belay_busy_rules::hints;
+use belay_holds::handover::endpoint_removal::UNREADY_REASON;
 use belay_holds::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_holds::node_removal::PREEMPTION_SCHEDULED;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
@@ -253,16 +254,31 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
     }
 }
 
+/// Returns the `Ready` condition if it is the one with which Belay removes the pod from its Services.
+fn own_unready_condition(pod: &PodSubset) -> Option<&PodCondition> {
+    condition(&pod.status.conditions, "Ready")
+        .filter(|ready| ready.status == "False" && ready.reason == UNREADY_REASON)
+}
+
+/// Returns the pod's readiness as the kubelet reports it. Belay makes no pod with a readiness gate unready, so the
+/// readiness of such a pod is that of its containers.
+fn readiness(pod: &PodSubset) -> Option<&PodCondition> {
+    let type_ = match own_unready_condition(pod) {
+        Some(_) => "ContainersReady",
+        None => "Ready",
+    };
+    condition(&pod.status.conditions, type_)
+}
+
 fn ready_since(pod: &PodSubset) -> Option<Timestamp> {
-    let ready =
-        condition(&pod.status.conditions, "Ready").filter(|ready| ready.status == "True")?;
+    let ready = readiness(pod).filter(|ready| ready.status == "True")?;
     // Without a transition time, the pod is treated as having been ready for a long time.
     Some(ready.last_transition_time.unwrap_or(Timestamp::UNIX_EPOCH))
 }
 
 /// Returns since when a running pod has not been ready.
 fn unready_since(pod: &PodSubset) -> Option<Timestamp> {
-    let ready = condition(&pod.status.conditions, "Ready")?;
+    let ready = readiness(pod)?;
     if ready.status != "False" || pod.status.phase.as_deref() != Some("Running") {
         return None;
     }
@@ -308,11 +324,22 @@ pub fn node(node: &NodeSubset) -> NodeView {
 pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
     let meta = &set.metadata;
     let template = &set.spec.template;
-    let failure = set
-        .status
-        .conditions
-        .iter()
-        .find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
+    let status = &set.status;
+    let failure = status.conditions.iter().find(|condition| {
+        condition.type_ == "ReplicaFailure"
+            && condition.status == "True"
+            && condition.reason != "FailedDelete"
+    });
+
+    // The controller writes the status after it has sent its deletions. A manifest has no status.
+    let replicas = count(set.spec.replicas, 1);
+    let observed = status.observed_generation();
+    let may_delete_pods =
+        observed.is_some() && (observed < meta.generation || status.replicas > replicas);
+    let unavailable_replicas = match observed {
+        Some(_) => u32::try_from(replicas.saturating_sub(status.available_replicas)).unwrap_or(0),
+        None => 0,
+    };
 
     ReplicaSetView {
         namespace: text(meta.namespace.as_ref()),
@@ -320,7 +347,9 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         uid: text(meta.uid.as_ref()),
         deployment: controller_uid(meta, "Deployment").or_else(|| controller_uid(meta, "Rollout")),
         resource_version: text(meta.resource_version.as_ref()),
-        replicas: count(set.spec.replicas, 1),
+        replicas,
+        may_delete_pods,
+        unavailable_replicas,
         template_fingerprint: template.release,
         failure: failure.map(|failure| truncate_message(&failure.message).into()),
         revision: revision(meta),
@@ -571,6 +600,7 @@ fn hold_spec(spec: &api::EvictionHoldSpec, status: &api::EvictionHoldStatus) -> 
 fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
     let write_rejected_at = hold_conditions::write_rejected_at(&status);
     let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status);
+    let endpoint_removal_started_at = hold_conditions::endpoint_removal_started_at(&status);
     let wait = hold_conditions::wait(&status);
 
     HoldStatus {
@@ -608,6 +638,7 @@ fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
         completed_at: status.completed_at.map(|time| time.0),
         write_rejected_at,
         node_removal_canceled_at,
+        endpoint_removal_started_at,
         wait,
     }
 }

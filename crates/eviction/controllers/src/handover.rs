@@ -27,10 +27,11 @@ use std::sync::Arc;
 
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::handover::live::LivePod;
-use belay_holds::handover::plan::{Input, Outlook, OutlookQuery};
+use belay_holds::handover::plan::{Input, Outlook, OutlookQuery, Trial};
 use belay_holds::handover::{Plan, Workload, method, reconcile, scale};
 use belay_holds::view::hold::{HoldStatus, HoldView, Phase};
 use belay_holds::view::{AutoscalerView, ObjectRef, PodView, WorkloadKind};
+use futures::future::join_all;
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
@@ -47,7 +48,7 @@ use belay_cache::subset::PodSubset;
 use belay_cache::{live, project};
 use belay_client::call::{ApplyError, with_timeout};
 use belay_client::clock::Clock;
-use belay_writes::Superseded;
+use belay_writes::{Superseded, describe_pod, try_unready};
 
 /// The controller for handovers.
 pub struct Controller {
@@ -70,6 +71,7 @@ struct LiveReads {
     pods: Option<Vec<LivePod>>,
     outlook: Option<Outlook>,
     is_karpenter_outdated: Option<bool>,
+    trials: Vec<Trial>,
 }
 
 /// The query that lists a workload's pods.
@@ -125,7 +127,9 @@ impl Decision {
     }
 
     fn needs_live_reads(&self) -> bool {
-        self.pod_query.is_some() || self.plan.needs_outlook.is_some()
+        self.pod_query.is_some()
+            || self.plan.needs_outlook.is_some()
+            || !self.plan.needs_trials.is_empty()
     }
 }
 
@@ -200,11 +204,8 @@ impl Controller {
 
     /// Restores the marked pods in the key's namespace that have no hold. If that fails, returns the time to retry.
     async fn unmark_stray_pods(&self, key: &WorkloadKey, now: Timestamp) -> Option<Timestamp> {
-        let strays = self.shared.index.stray_pods(&key.namespace);
-        let sequences = strays
-            .into_iter()
-            .map(|pod| vec![Action::UnmarkPod { pod }])
-            .collect();
+        let writes = self.shared.index.restore_stray_pods(&key.namespace, now);
+        let sequences = writes.into_iter().map(|write| vec![write]).collect();
         let plan = Plan {
             sequences,
             ..Plan::default()
@@ -263,6 +264,13 @@ impl Controller {
             reads.pods = Some(self.read_live_pods(key, query, now).await?);
         }
 
+        let trials = first
+            .plan
+            .needs_trials
+            .iter()
+            .map(|pod| self.try_unready(pod, now));
+        reads.trials = join_all(trials).await;
+
         let second = self.decide(key, &reads, now);
         Ok(second.filter(|second| second.scaler_versions == first.scaler_versions))
     }
@@ -298,6 +306,7 @@ impl Controller {
                     live: reads.pods.as_deref(),
                     outlook: reads.outlook,
                     is_karpenter_outdated: reads.is_karpenter_outdated,
+                    trials: &reads.trials,
                     refused: refusal.as_deref(),
                     rules: &settings.handovers,
                     now,
@@ -365,6 +374,24 @@ impl Controller {
             stranded_since: index.stranded_since(query, self.started_at),
             ..outlook
         })
+    }
+
+    /// Checks whether a replaced pod can leave its Services before its eviction. A failed check does not delay the pod.
+    async fn try_unready(&self, pod: &ObjectRef, now: Timestamp) -> Trial {
+        let trial = try_unready(&self.shared.client, pod, now);
+        let result = with_timeout(describe_pod(pod), trial).await;
+        if let Err(error) = &result {
+            tracing::warn!(
+                %error,
+                "cannot remove a replaced pod from its Services before its eviction, so it can lose requests (check \
+                 that the controller can list Services and patch pods/status)"
+            );
+        }
+
+        Trial {
+            pod_uid: pod.uid.clone(),
+            has_passed: result.unwrap_or(false),
+        }
     }
 
     /// Lists the workload's pods from the API server.
@@ -602,6 +629,7 @@ fn log_action(key: &WorkloadKey, action: &Action) {
         Action::MarkPod {
             pod,
             detach: Some(_),
+            ..
         } => {
             tracing::info!(workload = %key, pod = %pod.name, "detached a held pod from its ReplicaSet");
         }
@@ -610,6 +638,9 @@ fn log_action(key: &WorkloadKey, action: &Action) {
                 workload = %key, pod = %pod.name,
                 "restored the owner and labels of a pod that was held"
             );
+        }
+        Action::WakeReplicaSet { set } => {
+            tracing::info!(workload = %key, set = %set.name, "woke a ReplicaSet that lacks pods and reports no failure");
         }
         Action::PatchTemplate { slot, .. } => {
             tracing::info!(

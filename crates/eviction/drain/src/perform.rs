@@ -5,7 +5,10 @@ use belay_client::call::with_timeout;
 use belay_forecast_input::drain_plan::DrainQuery;
 use belay_input::Cluster;
 use belay_scheduler_input::{Progress, node_fit};
-use belay_writes::{describe_pod, try_held_pod, update_held_pod};
+use belay_writes::{
+    describe_pod, describe_replica_set, set_pod_ready, try_held_pod, try_unready, update_held_pod,
+    wake_replica_set,
+};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -87,6 +90,19 @@ impl Performer<'_> {
             Request::Return(pod) => {
                 let write = update_held_pod(client, &pod, held_pod::unmark);
                 with_timeout(describe_pod(&pod), write).await?;
+                Reply::Written
+            }
+            Request::TryUnready { pod, now } => {
+                let trial = Box::pin(try_unready(client, &pod, now));
+                Reply::Trial(with_timeout(describe_pod(&pod), trial).await?)
+            }
+            Request::SetPodReady { pod, is_ready, now } => {
+                let write = Box::pin(set_pod_ready(client, &pod, is_ready, now));
+                with_timeout(describe_pod(&pod), write).await?;
+                Reply::Written
+            }
+            Request::WakeReplicaSet(set) => {
+                with_timeout(describe_replica_set(&set), wake_replica_set(client, &set)).await?;
                 Reply::Written
             }
             Request::Evict(pod) => {

@@ -143,6 +143,17 @@ pub(crate) enum Request {
     },
     /// Returns a detached pod to its ReplicaSet.
     Return(ObjectRef),
+    /// Checks whether a replaced pod can be made unready, so that it leaves its Services before its eviction.
+    TryUnready {
+        pod: ObjectRef,
+        now: Timestamp,
+    },
+    SetPodReady {
+        pod: ObjectRef,
+        is_ready: bool,
+        now: Timestamp,
+    },
+    WakeReplicaSet(ObjectRef),
     Evict(ObjectRef),
     /// Deletes a pod gracefully, with its UID as the precondition.
     Delete(ObjectRef),
@@ -221,7 +232,9 @@ pub(crate) enum Reply {
     NodeNames(Vec<String>),
     /// Why each pod does not fit, by `NAMESPACE/NAME`.
     Misfits(BTreeMap<String, String>),
-    /// A write to a pod has succeeded.
+    /// Whether the pod can be made unready.
+    Trial(bool),
+    /// A write to a pod or a ReplicaSet has succeeded.
     Written,
     Plan(Box<DrainPlan>),
     Exited(CommandStatus),

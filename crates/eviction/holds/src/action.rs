@@ -106,9 +106,10 @@ pub enum Action {
         /// New values. `None` removes the key.
         changes: BTreeMap<Key, Option<String>>,
     },
-    /// Add the label and annotations of a held pod. The applier reads the pod first.
+    /// Add the labels and annotations of a held pod. The applier reads the pod first.
     MarkPod {
         pod: ObjectRef,
+        labels: HoldLabels,
         /// If set, also detach the pod from its ReplicaSet in the same write.
         detach: Option<Detachment>,
     },
@@ -121,6 +122,10 @@ pub enum Action {
     },
     /// Revert [`Self::MarkPod`] and [`Self::SetDoNotDisrupt`].
     UnmarkPod { pod: ObjectRef },
+    /// Set the `Ready` condition of a ready pod to False, or revert that. The applier reads the pod first.
+    SetPodReady { pod: ObjectRef, is_ready: bool },
+    /// Make the ReplicaSet controller reconcile a ReplicaSet.
+    WakeReplicaSet { set: ObjectRef },
     /// Request the eviction of a released pod. Succeeds if the eviction is denied for now.
     EvictPod {
         pod: ObjectRef,
@@ -141,6 +146,16 @@ pub enum Action {
     },
     /// Publish a Kubernetes Event.
     Event(Event),
+}
+
+/// The labels that a held pod gets. Belay finds the pod by its annotations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldLabels {
+    None,
+    /// Only `belay.dev/held`.
+    Held,
+    /// Also `belay.dev/detached`, if the pod is detached.
+    All,
 }
 
 /// The change that detaches a pod from its ReplicaSet.

@@ -12,6 +12,8 @@ pub mod default_policy;
 pub mod detach;
 pub mod do_not_disrupt;
 pub mod drain_command;
+pub mod endpoint_removal;
+mod frozen;
 mod held;
 mod hold_status;
 pub mod last_pod;

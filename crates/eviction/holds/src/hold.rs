@@ -22,7 +22,9 @@ use crate::answer::{Allowed, Answer, Held};
 use crate::drain::{Drain, LocalHoldState};
 use crate::evictors::{self, Evictor};
 use crate::handover::awaited::Awaited;
-use crate::handover::{Situation, Workload, default_policy, method, scale, situation, step, wait};
+use crate::handover::{
+    Situation, Workload, default_policy, detach, method, scale, situation, step, wait,
+};
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
@@ -245,9 +247,13 @@ fn decide_for_pod(
         return Decision::allow(Allowed::IgnoredEvictor);
     }
 
-    let hold = facts
+    let mut hold = facts
         .hold
         .filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
+    let canceled =
+        hold.take_if(|hold| default_policy::is_drain_canceled(&protection.settings, hold));
+    let canceled_at = canceled.and_then(|hold| hold.status.node_removal_canceled_at);
+    let memory = memory.filter(|memory| canceled_at.is_none_or(|at| memory.first.wall > at));
     let drain = Drain::current(
         &victim.uid,
         memory,
@@ -408,6 +414,15 @@ impl ProtectedEviction<'_> {
         // With the other methods, several held pods can depend on one new pod, so the controller decides which one it
         // replaces.
         if is_restart && let Situation::Served { by } = situation {
+            return Some(Allowed::ReplacementAvailable {
+                replacement: by.name.to_string(),
+            });
+        }
+
+        // Without a hold, no controller would release the pod. Returning it would discard its replacement.
+        if self.drain.effective_hold().is_none()
+            && let Some(by) = detach::superseded_by(self.workload, self.victim, self.now.wall)
+        {
             return Some(Allowed::ReplacementAvailable {
                 replacement: by.name.to_string(),
             });

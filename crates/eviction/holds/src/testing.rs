@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::handover::plan::{Input, Outlook, Plan};
+use crate::handover::plan::{Input, Outlook, Plan, Trial};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
@@ -79,6 +79,8 @@ pub(crate) fn replica_set(hash: &str, revision: u64, slot: Option<&str>) -> Repl
         resource_version: "1".into(),
         replicas: 1,
         template_fingerprint: 0,
+        may_delete_pods: false,
+        unavailable_replicas: 0,
         failure: None,
     }
 }
@@ -183,6 +185,10 @@ pub(crate) struct Scene {
     pub(crate) leaving: Vec<&'static str>,
     pub(crate) removals: BTreeMap<&'static str, NodeRemoval>,
     pub(crate) is_karpenter_outdated: Option<bool>,
+    /// The result of every trial. `None` if none has arrived.
+    pub(crate) passes_trials: Option<bool>,
+    /// A budget denies every eviction.
+    pub(crate) denies_evictions: bool,
     pub(crate) protection: Option<Protection>,
     /// The held pod's hold is first, if it is recorded.
     pub(crate) holds: Vec<HoldView>,
@@ -199,6 +205,8 @@ impl Scene {
             leaving: vec!["node-1"],
             removals: BTreeMap::new(),
             is_karpenter_outdated: None,
+            passes_trials: Some(false),
+            denies_evictions: false,
             protection: Some(protection()),
             holds: Vec::new(),
             now: START,
@@ -348,7 +356,16 @@ impl Scene {
                 .iter()
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
+        let trial = |pod: &PodView| {
+            Some(Trial {
+                pod_uid: pod.uid.to_string(),
+                has_passed: self.passes_trials?,
+            })
+        };
+        let trials: Vec<Trial> = self.pods.iter().filter_map(trial).collect();
+
         reconcile(&Input {
+            trials: &trials,
             is_karpenter_outdated: self.is_karpenter_outdated,
             workload: Some(&workload),
             protection: self.protection.as_ref(),
@@ -433,7 +450,7 @@ impl Scene {
                         .expect("the hold exists")
                         .status = status;
                 }
-                Action::MarkPod { pod, detach } => {
+                Action::MarkPod { pod, detach, .. } => {
                     let detached = detach.map(|detach| HoldMark::Detached {
                         since: detach.since.as_second(),
                     });
@@ -452,7 +469,18 @@ impl Scene {
                     self.named(&pod.name).hold_mark = None;
                 }
                 Action::EvictPod { pod, .. } | Action::EvictReplacement { pod, .. } => {
-                    self.named(&pod.name).terminating = true;
+                    if !self.denies_evictions {
+                        let pod = self.named(&pod.name);
+                        pod.terminating = true;
+                        pod.shutdown.is_evicted = true;
+                    }
+                }
+                Action::SetPodReady { pod, is_ready } => {
+                    let second = if is_ready { 0 } else { self.now.as_second() };
+                    let pod = self.named(&pod.name);
+                    if !pod.terminating {
+                        pod.shutdown.made_unready_second = second.try_into().unwrap();
+                    }
                 }
                 Action::Event(_) => {}
                 other => others.push(other),
@@ -500,6 +528,7 @@ impl Scene {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
             {
                 Some(pod) if pod.terminating => " evicted",
+                Some(pod) if pod.shutdown.made_unready_at().is_some() => " unready",
                 Some(pod) if pod.is_detached() => " detached",
                 Some(pod) if pod.hold_mark.is_some() => " labeled",
                 _ => "",
@@ -599,7 +628,7 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
             if record.is_some() { "copy" } else { "no copy" }.to_owned()
         }
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
-        Action::MarkPod { pod, detach } => {
+        Action::MarkPod { pod, detach, .. } => {
             format!(
                 "{}: {}",
                 pod.name,
@@ -610,6 +639,8 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
             format!("{}: do-not-disrupt {seconds:?}", pod.name)
         }
         Action::UnmarkPod { pod } => format!("{}: unmark", pod.name),
+        Action::SetPodReady { pod, is_ready } => format!("{}: ready {is_ready}", pod.name),
+        Action::WakeReplicaSet { set } => format!("{}: wake", set.name),
         Action::EvictPod { pod, .. } | Action::EvictReplacement { pod, .. } => {
             format!("{}: evict", pod.name)
         }

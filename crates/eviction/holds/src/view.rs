@@ -49,7 +49,8 @@ pub struct PodView {
     /// Label `pod-template-hash`, which a Deployment's ReplicaSets put on their pods.
     pub template_hash: Option<Arc<str>>,
     pub phase: PodPhase,
-    /// When the `Ready` condition became true. `None` while the pod is not ready.
+    /// When the `Ready` condition became true. `None` while the pod is not ready. A pod that is unready only because of
+    /// [Belay's own write](Shutdown::made_unready_at) can still serve, and is treated as ready.
     pub ready_since: Option<Timestamp>,
     /// When the `Ready` condition became false. `None` unless the pod is running and not ready.
     pub unready_since: Option<Timestamp>,
@@ -76,7 +77,7 @@ pub struct PodView {
 /// The changes that Belay makes to a held pod, and reverts if the pod outlives its hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldMark {
-    /// The pod has the label and annotations of a held pod.
+    /// The pod has a label or an annotation of a held pod.
     Labeled,
     /// The pod is also detached from its ReplicaSet.
     Detached {
@@ -169,6 +170,22 @@ pub struct ReplicaSetView {
     pub template_fingerprint: u64,
     /// Why the API server rejects the ReplicaSet's pods (condition `ReplicaFailure`), such as a quota or admission policy.
     pub failure: Option<Box<str>>,
+    /// Its status does not show the latest spec, or shows too many pods. It can then have requested the deletion of any pod.
+    pub may_delete_pods: bool,
+    /// How many available pods it lacks, according to its status.
+    pub unavailable_replicas: u32,
+}
+
+impl ReplicaSetView {
+    /// Returns a reference to the ReplicaSet, with the preconditions for a write.
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef {
+            namespace: self.namespace.to_string(),
+            name: self.name.to_string(),
+            uid: self.uid.to_string(),
+            resource_version: self.resource_version.to_string(),
+        }
+    }
 }
 
 /// The kind of object that owns a workload's ReplicaSets.

@@ -186,7 +186,8 @@ pub struct EvictionHoldStatus {
     /// Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
     /// Waiting: the handover's hold continues, for the reason Progress, LastPod, Budget or Policy.
     /// WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
-    /// pod's node is no longer being removed, so a later removal can start another handover.
+    /// pod's node is no longer being removed, so a later removal can start another handover. RemovingEndpoint: Belay is
+    /// removing the replaced pod from its Services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

@@ -1,7 +1,7 @@
 //! Dry runs of the writes that start a handover. They use the patches of the real writes, but neither their rate limit
 //! nor their metrics.
 
-use belay_holds::action::{Action, Detachment};
+use belay_holds::action::{Action, Detachment, HoldLabels};
 use belay_holds::view::{ObjectRef, ScalerKind};
 use kube::api::Patch;
 
@@ -42,7 +42,11 @@ impl Applier {
                 self.try_scaler_patch(*scaler_kind, object, patch, manager)
                     .await
             }
-            Action::MarkPod { pod, detach } => self.try_mark(pod, detach.as_ref()).await,
+            Action::MarkPod {
+                pod,
+                labels,
+                detach,
+            } => self.try_mark(pod, *labels, detach.as_ref()).await,
             _ => Err(ApplyError::Refused {
                 object: "a handover".to_owned(),
                 message: "this write has no dry run".to_owned(),
@@ -72,9 +76,12 @@ impl Applier {
     async fn try_mark(
         &self,
         pod: &ObjectRef,
+        labels: HoldLabels,
         detach: Option<&Detachment>,
     ) -> Result<(), ApplyError> {
-        let trial = try_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach));
+        let trial = try_held_pod(&self.client, pod, |meta| {
+            held_pod::mark(meta, labels, detach)
+        });
         with_timeout(describe_pod(pod), trial).await
     }
 }

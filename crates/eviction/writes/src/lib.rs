@@ -10,6 +10,7 @@
 //! This crate may depend on `base/`, `belay-cache` and its dependencies.
 
 mod dry_run;
+mod endpoint_removal;
 mod events;
 pub mod holds;
 mod patches;
@@ -24,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_holds::action::{Action, Detachment, Event, ResponderUpdate};
+use belay_holds::action::{Action, Detachment, Event, HoldLabels, ResponderUpdate};
 use belay_holds::handover::backoff;
 use belay_holds::ownership::Key;
 use belay_holds::view::hold::{HoldSpec, HoldStatus, hold_name};
@@ -44,11 +45,13 @@ use belay_client::call::{
     ApplyError, FIELD_MANAGER, belay_patch_params, delete_params_for_uid,
     delete_params_if_unchanged, patch_params_for, result_label, with_timeout,
 };
+use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
 use belay_client::rate::TokenBucket;
 use belay_client::tasks::Tasks;
 use belay_client::watch::discovery::{Resources, ServedKind};
 use belay_metrics::Metrics;
+pub use endpoint_removal::{set_pod_ready, try_unready};
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
@@ -235,6 +238,7 @@ impl Applier {
                     .await
             }
             Action::DeleteReplicaSet { set } => self.delete_replica_set(set).await,
+            Action::WakeReplicaSet { set } => self.wake_replica_set(set).await,
 
             Action::Surge {
                 scaler_kind,
@@ -277,12 +281,17 @@ impl Applier {
             }
 
             Action::PatchPod { pod, changes } => self.patch_pod(pod, changes).await,
-            Action::MarkPod { pod, detach } => self.mark_pod(pod, detach.as_ref()).await,
+            Action::MarkPod {
+                pod,
+                labels,
+                detach,
+            } => self.mark_pod(pod, *labels, detach.as_ref()).await,
             Action::SetDoNotDisrupt { pod, seconds } => {
                 self.update_held_pod(pod, |meta| held_pod::set_do_not_disrupt(meta, *seconds))
                     .await
             }
             Action::UnmarkPod { pod } => self.update_held_pod(pod, held_pod::unmark).await,
+            Action::SetPodReady { pod, is_ready } => self.set_pod_ready(pod, *is_ready).await,
             Action::EvictPod {
                 pod,
                 grace_period_seconds,
@@ -355,9 +364,16 @@ impl Applier {
         let api = ServedKind::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
         let params = delete_params_if_unchanged(set);
 
-        let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
         let write = api.delete(&set.name, &params);
-        self.write("ReplicaSet", object, write).await?;
+        self.write("ReplicaSet", describe_replica_set(set), write)
+            .await?;
+        Ok(None)
+    }
+
+    async fn wake_replica_set(&self, set: &ObjectRef) -> ActionResult {
+        let write = wake_replica_set(&self.client, set);
+        self.write("ReplicaSet", describe_replica_set(set), write)
+            .await?;
         Ok(None)
     }
 
@@ -411,13 +427,28 @@ impl Applier {
         Ok(None)
     }
 
-    async fn mark_pod(&self, pod: &ObjectRef, detach: Option<&Detachment>) -> ActionResult {
-        let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach));
+    async fn mark_pod(
+        &self,
+        pod: &ObjectRef,
+        labels: HoldLabels,
+        detach: Option<&Detachment>,
+    ) -> ActionResult {
+        let write = pods::update_held_pod(&self.client, pod, |meta| {
+            held_pod::mark(meta, labels, detach)
+        });
         self.write("Pod", describe_pod(pod), write).await?;
         Ok(detach.map(|_| Superseded {
             uid: pod.uid.clone(),
             version: Superseded::ATTACHED.to_owned(),
         }))
+    }
+
+    async fn set_pod_ready(&self, pod: &ObjectRef, is_ready: bool) -> ActionResult {
+        // The time is read after the wait for the rate limit.
+        let write = async { set_pod_ready(&self.client, pod, is_ready, Clock::wall()).await };
+        self.write("Pod", describe_pod(pod), Box::pin(write))
+            .await?;
+        Ok(None)
     }
 
     async fn evict_pod(&self, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> ActionResult {
@@ -467,6 +498,20 @@ impl Applier {
         let written = self.write("EvictionStatus", object, write).await?;
         Ok(Superseded::from_write(eviction, &written.metadata))
     }
+}
+
+/// Makes the ReplicaSet controller reconcile a ReplicaSet. That controller then restores the field that this removes.
+pub async fn wake_replica_set(client: &Client, set: &ObjectRef) -> kube::Result<()> {
+    let api = ServedKind::built_in::<ReplicaSet>().api(client, &set.namespace);
+    let patch = Patch::Merge(serde_json::json!({ "status": { "observedGeneration": null } }));
+    api.patch_status(&set.name, &belay_patch_params(), &patch)
+        .await
+        .map(drop)
+}
+
+/// Returns how error messages refer to a ReplicaSet.
+pub fn describe_replica_set(set: &ObjectRef) -> String {
+    format!("ReplicaSet {}/{}", set.namespace, set.name)
 }
 
 /// Returns how error messages refer to a pod.

@@ -68,7 +68,7 @@ pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::
 }
 
 /// Reads a pod's metadata, of which the cache has too few fields, and writes the changes that `decide` returns for it.
-/// Starts again after a conflict, up to a limit. Does nothing if the pod is terminating or gone.
+/// Starts again after a conflict, up to a limit. Does nothing if the pod is gone.
 pub async fn update_held_pod(
     client: &Client,
     pod: &ObjectRef,
@@ -92,23 +92,17 @@ pub async fn update_held_pod(
             Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => {
                 attempt += 1;
             }
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
             result => return result,
         }
     }
 }
 
-/// Reads a pod's metadata. Returns `None` if the pod is terminating, gone, or replaced by one with the same name.
+/// Reads a pod's metadata. Returns `None` if the pod is gone, or replaced by one with the same name.
 async fn read_metadata(api: &Api<Pod>, pod: &ObjectRef) -> kube::Result<Option<ObjectMeta>> {
-    let Some(found) = api.get_metadata_opt(&pod.name).await? else {
-        return Ok(None);
-    };
-
-    let meta = found.metadata;
-    let is_same_pod = meta.uid.as_ref() == Some(&pod.uid);
-    if !is_same_pod || meta.deletion_timestamp.is_some() {
-        return Ok(None);
-    }
-    Ok(Some(meta))
+    let found = api.get_metadata_opt(&pod.name).await?;
+    let meta = found.map(|found| found.metadata);
+    Ok(meta.filter(|meta| meta.uid.as_ref() == Some(&pod.uid)))
 }
 
 /// The response to an eviction request.
@@ -143,6 +137,27 @@ pub async fn request_eviction(
     pod: &ObjectRef,
     grace_period_seconds: Option<i64>,
 ) -> kube::Result<()> {
+    post_eviction(client, pod, grace_period_seconds, &PostParams::default()).await
+}
+
+/// Returns whether a dry run of the pod's eviction is allowed.
+pub(super) async fn try_eviction(client: &Client, pod: &ObjectRef) -> kube::Result<bool> {
+    let params = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    match post_eviction(client, pod, None, &params).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+async fn post_eviction(
+    client: &Client,
+    pod: &ObjectRef,
+    grace_period_seconds: Option<i64>,
+    params: &PostParams,
+) -> kube::Result<()> {
     let mut eviction = json!({
         "apiVersion": POLICY_V1,
         "kind": "Eviction",
@@ -154,8 +169,7 @@ pub async fn request_eviction(
     }
 
     let pods = Api::<Pod>::namespaced(client.clone(), &pod.namespace);
-    let params = PostParams::default();
-    pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction)
+    pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, params, &eviction)
         .await
         .map(drop)
 }

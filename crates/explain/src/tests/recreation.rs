@@ -58,7 +58,7 @@ async fn cluster_and_dump_agree_on_whether_the_pod_returns() {
     let detached = owned_by(
         "apps/v1",
         "Deployment",
-        &json!({"metadata": {"labels": {"belay.dev/detached": "true"}}}),
+        &json!({"metadata": {"annotations": {"belay.dev/detached-from": "{}"}}}),
     );
     let finished = owned_by(
         "batch/v1",

@@ -128,7 +128,10 @@ impl Narrator {
     /// Reports what changed in the cluster since the last call.
     pub(super) fn report_changes(&mut self, state: &WorkloadState) {
         for pod in &state.pods {
-            let is_detached = pod.pod.labels().contains_key("belay.dev/detached");
+            let is_detached = pod
+                .pod
+                .annotations()
+                .contains_key("belay.dev/detached-from");
             if is_detached && self.detached_pods.insert(pod.name.clone()) {
                 let message = format!(
                     "detached {}: it keeps serving, and its ReplicaSet replaces it",

@@ -55,9 +55,9 @@ fn marking_is_idempotent_and_unmarking_restores_the_pod_exactly() {
         );
         let mut meta = original.clone();
         for (detach, expected) in steps {
-            meta = changed(&meta, mark(&meta, detach));
+            meta = changed(&meta, mark(&meta, HoldLabels::All, detach));
             assert_eq!(
-                (read(&meta), mark(&meta, detach)),
+                (read(&meta), mark(&meta, HoldLabels::All, detach)),
                 (Some(expected), Changes::default())
             );
             assert_eq!(annotation(&meta, POD_SCALE_UP_DELAY), Some("87600h"));
@@ -81,7 +81,10 @@ fn marking_is_idempotent_and_unmarking_restores_the_pod_exactly() {
 #[test]
 fn annotation_that_another_client_changed_is_kept() {
     let original = pod(&json!({}));
-    let mut meta = changed(&original, mark(&original, Some(&detachment())));
+    let mut meta = changed(
+        &original,
+        mark(&original, HoldLabels::All, Some(&detachment())),
+    );
     meta.annotations
         .get_or_insert_default()
         .insert(SAFE_TO_EVICT.into(), "false".into());
@@ -107,7 +110,10 @@ fn do_not_disrupt_is_renewed_and_removed_only_if_belay_set_it() {
         (Some(HoldMark::Labeled), Some(Some(70)))
     );
     let renewed = set(
-        &changed(&annotated, mark(&annotated, Some(&detachment()))),
+        &changed(
+            &annotated,
+            mark(&annotated, HoldLabels::All, Some(&detachment())),
+        ),
         Some(100),
     );
     assert_eq!(
@@ -181,7 +187,10 @@ fn record_cannot_give_the_pod_another_kind_of_owner_or_remove_other_keys() {
     let node =
         json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "n", "controller": true});
     for record in [node.to_string(), "{".to_owned()] {
-        let mut meta = changed(&original, mark(&original, Some(&detachment())));
+        let mut meta = changed(
+            &original,
+            mark(&original, HoldLabels::All, Some(&detachment())),
+        );
         meta.annotations.get_or_insert_default().extend([
             (DETACHED_FROM.into(), record),
             (ADDED_ANNOTATIONS.into(), "keep".into()),
@@ -207,7 +216,9 @@ fn admission_policy_lists_exactly_the_keys_that_belay_writes_on_pods() {
     )
     .unwrap();
     let listed: BTreeMap<String, BTreeMap<String, Value>> = serde_saphyr::from_str(&file).unwrap();
-    let marks = mark(&pod(&json!({})), Some(&detachment())).keys.into_keys();
+    let marks = mark(&pod(&json!({})), HoldLabels::All, Some(&detachment()))
+        .keys
+        .into_keys();
     let lease = set_do_not_disrupt(&pod(&json!({DO_NOT_DISRUPT: "false"})), Some(1));
     let keys = marks
         .chain(lease.keys.into_keys())
@@ -220,4 +231,30 @@ fn admission_policy_lists_exactly_the_keys_that_belay_writes_on_pods() {
         })
         .collect();
     assert_eq!(written, listed["pods"].keys().cloned().collect());
+}
+
+#[test]
+fn pod_without_labels_is_found_and_restored() {
+    let original = pod(&json!({}));
+    let detachment = detachment();
+    let table = [
+        (mark(&original, HoldLabels::None, None), HoldMark::Labeled),
+        (set_do_not_disrupt(&original, Some(70)), HoldMark::Labeled),
+        (
+            mark(&original, HoldLabels::None, Some(&detachment)),
+            HoldMark::Detached { since: 100 },
+        ),
+    ];
+    for (changes, expected) in table {
+        let meta = changed(&original, changes);
+        assert_eq!(meta.labels, original.labels);
+        assert_eq!(read(&meta), Some(expected));
+        assert_eq!(changed(&meta, unmark(&meta)), original);
+    }
+
+    let spread = changed(
+        &original,
+        mark(&original, HoldLabels::Held, Some(&detachment)),
+    );
+    assert!(has_label(&spread, HELD_LABEL) && !has_label(&spread, DETACHED));
 }

@@ -1,9 +1,10 @@
 //! Pods that Belay marked or detached for a hold. They are indexed separately, because they must be found even if their
 //! hold or their ReplicaSet was deleted.
 
+use belay_holds::action::Action;
 use belay_holds::handover::marks;
+use belay_holds::view::PodView;
 use belay_holds::view::hold::HoldView;
-use belay_holds::view::{ObjectRef, PodView};
 use jiff::Timestamp;
 
 use super::changes::Affected;
@@ -42,15 +43,22 @@ impl State {
 }
 
 impl Index {
-    /// Returns the marked pods in a namespace that have no handover hold, except those that are terminating or that
-    /// `belay drain` detached.
-    pub fn stray_pods(&self, namespace: &str) -> Vec<ObjectRef> {
+    /// Returns the [writes that restore](marks::restore) the marked pods in a namespace that have no handover hold, except
+    /// those that are terminating or that `belay drain` detached.
+    pub fn restore_stray_pods(&self, namespace: &str, now: Timestamp) -> Vec<Action> {
         let state = self.state.read();
+        let restore = |pod: &PodView| {
+            let workload = state
+                .deployment_of(pod)
+                .map(|deployment| state.workload(deployment));
+            marks::restore(workload.as_ref(), pod, None, now)
+        };
+
         state
             .marked_pods()
             .filter(|(pod, hold)| *pod.namespace == *namespace && hold.is_none())
             .filter(|(pod, _)| !pod.terminating && !pod.is_drained())
-            .map(|(pod, _)| pod.object())
+            .flat_map(|(pod, _)| restore(pod))
             .collect()
     }
 

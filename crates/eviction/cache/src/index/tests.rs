@@ -94,6 +94,8 @@ fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> Re
         resource_version: "1".into(),
         replicas: 1,
         template_fingerprint: 0,
+        may_delete_pods: false,
+        unavailable_replicas: 0,
         failure: None,
     }
 }

@@ -9,7 +9,7 @@ use belay_kube_rules::pre_stop::own_grace_period;
 use belay_objects::Toleration;
 
 use super::removers::pod_controller;
-use super::{annotation, condition};
+use super::{annotation, condition, own_unready_condition};
 use crate::subset::PodSubset;
 
 pub(super) fn view(pod: &PodSubset) -> Shutdown {
@@ -22,6 +22,7 @@ pub(super) fn view(pod: &PodSubset) -> Shutdown {
         added_sleep,
     ));
     let deletion = pod.metadata.deletion_timestamp.as_ref();
+    let made_unready_at = own_unready_condition(pod).and_then(|ready| ready.last_transition_time);
 
     Shutdown {
         group: Group::new(is_daemon, pod.spec.priority.unwrap_or(0)),
@@ -31,6 +32,7 @@ pub(super) fn view(pod: &PodSubset) -> Shutdown {
         has_added_sleep: added_sleep.is_some(),
         grace_seconds: saturating_seconds(grace.as_secs()),
         deletion_second: deletion.map_or(0, |at| saturating_seconds(at.0.as_second())),
+        made_unready_second: made_unready_at.map_or(0, |at| saturating_seconds(at.as_second())),
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn view(pod: &PodSubset) -> Startup {
         return Startup::Unknown;
     };
 
-    if let Some(ready) = true_condition(pod, "Ready") {
+    if let Some(ready) = super::readiness(pod).filter(|ready| ready.status == "True") {
         return transition_time(ready)
             .and_then(|ready_at| duration(pod, began_at, ready_at))
             .map_or(Startup::Unknown, Startup::Took);

@@ -180,3 +180,48 @@ fn rollout_between_revisions_projects_to_paused_deployment() {
         );
     }
 }
+
+#[test]
+fn pod_that_belay_made_unready_is_treated_as_ready() {
+    let started = Timestamp::constant(10, 0);
+    let made_unready = Timestamp::constant(100, 0);
+    for (reason, is_own) in [(UNREADY_REASON, true), ("ReadinessGatesNotReady", false)] {
+        let object = json!({"metadata": {}, "status": {"phase": "Running", "conditions": [
+            {"type": "Ready", "status": "False", "reason": reason, "lastTransitionTime": made_unready},
+            {"type": "ContainersReady", "status": "True", "lastTransitionTime": started},
+        ]}});
+        let view = pod(&serde_json::from_value(object).unwrap(), false);
+        assert_eq!(view.ready_since, is_own.then_some(started));
+        assert_eq!(
+            view.shutdown.made_unready_at(),
+            is_own.then_some(made_unready)
+        );
+    }
+}
+
+#[test]
+fn replica_set_may_delete_pods_until_its_status_shows_the_scale_down() {
+    let failed_delete =
+        json!([{"type": "ReplicaFailure", "status": "True", "reason": "FailedDelete"}]);
+    for (status, may_delete_pods, unavailable_replicas) in [
+        (json!({}), false, 0),
+        (
+            json!({"observedGeneration": 1, "replicas": 1, "availableReplicas": 1}),
+            true,
+            0,
+        ),
+        (
+            json!({"observedGeneration": 2, "replicas": 2, "availableReplicas": 2, "conditions": failed_delete}),
+            true,
+            0,
+        ),
+        (json!({"observedGeneration": 2, "replicas": 1}), false, 1),
+    ] {
+        let object =
+            json!({"metadata": {"generation": 2}, "spec": {"replicas": 1}, "status": status});
+        let view = replica_set(&serde_json::from_value(object).unwrap());
+        assert_eq!(view.may_delete_pods, may_delete_pods, "{status}");
+        assert_eq!(view.unavailable_replicas, unavailable_replicas, "{status}");
+        assert_eq!(view.failure, None);
+    }
+}

@@ -123,6 +123,7 @@ fn changed_object(action: &Action) -> Option<String> {
         Action::MarkPod {
             pod,
             detach: Some(_),
+            ..
         } => Some(describe_pod(pod)),
         _ => None,
     }

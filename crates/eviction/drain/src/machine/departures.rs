@@ -168,7 +168,9 @@ impl Departures {
     pub(super) fn kept_workloads(&self, evictions: &Evictions) -> BTreeSet<WorkloadId> {
         self.present()
             .filter(|departure| departure.view.is_serving())
-            .filter(|departure| departure.awaits_sibling || evictions.is_denied(&departure.pod))
+            .filter(|departure| {
+                departure.awaits_sibling || evictions.is_denied(departure.pod.uid())
+            })
             .map(|departure| self.workloads[departure.view.workload].id.clone())
             .collect()
     }

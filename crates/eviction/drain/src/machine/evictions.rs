@@ -54,8 +54,8 @@ impl Evictions {
         self.allowed.contains(pod.uid())
     }
 
-    pub(super) fn is_denied(&self, pod: &Pod) -> bool {
-        self.denials.contains_key(pod.uid())
+    pub(super) fn is_denied(&self, uid: &str) -> bool {
+        self.denials.contains_key(uid)
     }
 
     /// Returns since when the pod lets the other members of its workload go first. It keeps its turn after a denial that

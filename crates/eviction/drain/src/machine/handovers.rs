@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::{PlannedHandover, WorkloadId};
 use belay_holds::action::Action;
-use belay_holds::handover::plan::Plan;
+use belay_holds::handover::plan::{Plan, Trial};
 use belay_holds::handover::{Workload, drain_command};
 use belay_holds::policy::Mode;
 use belay_holds::policy_status::trial::first_write;
@@ -13,18 +13,22 @@ use belay_holds::view::{ObjectRef, STALL_WAIT};
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;
+use super::evictions::Evictions;
 use super::pause::{Flow, Pause};
 use super::requests::{Freshness, RETRY_INTERVAL, Subject};
 use crate::consent;
 use crate::event::EventKind;
 use crate::pod::{Pod, name_of};
-use crate::protocol::{ErrorKind, Request, RequestError};
+use crate::protocol::{ErrorKind, Reply, Request, RequestError};
 
 /// The pause before a write that admission has rejected is repeated.
 const REJECTION_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 /// How long a handover waits for the watch to show its own write.
 const WATCH_DELAY: SignedDuration = SignedDuration::from_secs(5);
+
+/// How long the result of a trial or of a write to a pod's readiness applies, before the request is repeated.
+const READINESS_FRESHNESS: Freshness = Freshness::Within(SignedDuration::from_secs(1));
 
 /// The handovers by workload.
 #[derive(Default)]
@@ -130,12 +134,29 @@ impl Handovers {
         is_in_flight
     }
 
-    /// Takes the next step for the workloads of the pods with these UIDs.
-    pub(super) fn advance(&mut self, cx: &mut Context<'_>, running: &BTreeSet<String>) -> Flow {
+    /// Takes the next step for the workloads of the `remaining` pods, except those that the drain has evicted.
+    pub(super) fn advance<'p>(
+        &mut self,
+        cx: &mut Context<'_>,
+        remaining: impl Iterator<Item = &'p Pod>,
+        evictions: &Evictions,
+    ) -> Flow {
+        let mut running = BTreeSet::new();
+        // A detached pod that another client has deleted is returned to its ReplicaSet.
+        let mut needs_step = BTreeSet::new();
+        for pod in remaining.filter(|pod| !evictions.is_allowed(pod)) {
+            if pod.view.is_active() {
+                running.insert(pod.uid().to_owned());
+            }
+            if pod.view.is_active() || pod.view.is_detached() {
+                needs_step.insert(pod.uid().to_owned());
+            }
+        }
+
         for (workload, handover) in &mut self.0 {
-            if !handover.pods.is_disjoint(running) {
-                handover.advance(cx, workload)?;
-                handover.restart_if_idle(running, cx.now);
+            if !handover.pods.is_disjoint(&needs_step) {
+                handover.advance(cx, workload, evictions)?;
+                handover.restart_if_idle(&running, cx.now);
             }
         }
         Ok(())
@@ -143,20 +164,31 @@ impl Handovers {
 }
 
 impl Handover {
-    fn advance(&mut self, cx: &mut Context<'_>, id: &WorkloadId) -> Flow {
+    fn advance(&mut self, cx: &mut Context<'_>, id: &WorkloadId, evictions: &Evictions) -> Flow {
         self.replaced.clear();
         if !self.are_writes_settled(cx) {
             return Ok(());
         }
         self.writes.clear();
 
-        let reconciled = cx
-            .observed
-            .cache
-            .with_deployment(id, |workload| self.reconcile(workload, cx.server_time()));
+        let mut plan = self.plan(cx, id, &[]);
+        let trials: Vec<Trial> = plan
+            .needs_trials
+            .iter()
+            .filter_map(|pod| try_unready(cx, pod))
+            .collect();
+        if !trials.is_empty() {
+            plan = self.plan(cx, id, &trials);
+        }
+        self.perform(cx, plan.sequences.into_iter().flatten(), evictions)
+    }
+
+    fn plan(&mut self, cx: &Context<'_>, id: &WorkloadId, trials: &[Trial]) -> Plan {
+        let reconciled = cx.observed.cache.with_deployment(id, |workload| {
+            self.reconcile(workload, trials, cx.server_time())
+        });
         // The garbage collector deletes the pods of a deleted Deployment.
-        let plan = reconciled.unwrap_or_default();
-        self.perform(cx, plan.sequences.into_iter().flatten())
+        reconciled.unwrap_or_default()
     }
 
     /// Returns whether each previous write is settled: the cache shows it, [`WATCH_DELAY`] has passed, or it has failed
@@ -193,7 +225,7 @@ impl Handover {
         are_settled
     }
 
-    fn reconcile(&mut self, workload: &Workload<'_>, now: Timestamp) -> Plan {
+    fn reconcile(&mut self, workload: &Workload<'_>, trials: &[Trial], now: Timestamp) -> Plan {
         for pod in &workload.pods {
             let needs_hold = self.pods.contains(&*pod.uid)
                 && self
@@ -207,7 +239,7 @@ impl Handover {
         }
 
         match drain_command::check_ongoing(workload) {
-            Ok(()) => drain_command::reconcile(workload, &mut self.holds, now),
+            Ok(()) => drain_command::reconcile(workload, &mut self.holds, trials, now),
             Err(why) => {
                 self.obstacle = Some(format!("its handover cannot continue: {why}"));
                 Plan::default()
@@ -215,8 +247,13 @@ impl Handover {
         }
     }
 
-    /// Sends the requests that detach or return pods, and records the holds' status and the pods that can be evicted.
-    fn perform(&mut self, cx: &mut Context<'_>, actions: impl Iterator<Item = Action>) -> Flow {
+    /// Sends the writes, and records the holds' status and the pods that can be evicted.
+    fn perform(
+        &mut self,
+        cx: &mut Context<'_>,
+        actions: impl Iterator<Item = Action>,
+        evictions: &Evictions,
+    ) -> Flow {
         for action in actions {
             match action {
                 Action::UpdateHold { hold, status } => {
@@ -227,16 +264,30 @@ impl Handover {
                 Action::MarkPod {
                     pod,
                     detach: Some(detachment),
+                    ..
                 } => {
                     self.writes.push((pod.clone(), EventKind::Detached));
                     cx.outbox
                         .requests
                         .send(Request::Detach { pod, detachment }, cx.now);
                 }
+                // Only an eviction leaves a trace on the pod, but the drain's own deletion needs no return either.
+                Action::UnmarkPod { pod } if is_removed_by_drain(cx, &pod) => {}
                 Action::UnmarkPod { pod } => {
                     self.writes.push((pod.clone(), EventKind::Returned));
                     cx.outbox.requests.send(Request::Return(pod), cx.now);
                 }
+                Action::SetPodReady { pod, is_ready } => {
+                    let awaits_eviction =
+                        self.replaced.contains(&pod.uid) && !evictions.is_denied(&pod.uid);
+                    if !awaits_eviction {
+                        set_pod_ready(cx, pod, is_ready);
+                    }
+                }
+                Action::WakeReplicaSet { set } => cx
+                    .outbox
+                    .requests
+                    .send(Request::WakeReplicaSet(set), cx.now),
                 Action::EvictPod { pod, .. } => self.replaced.push(pod.uid),
                 Action::Event(_) => {}
                 other => {
@@ -269,6 +320,45 @@ impl Handover {
             self.holds.clear();
             self.pods.retain(|uid| running.contains(uid));
         }
+    }
+}
+
+fn is_removed_by_drain(cx: &Context<'_>, pod: &ObjectRef) -> bool {
+    let cached = cx.observed.cache.pod(&name_of(pod));
+    cx.run.evicted.contains(&pod.uid) && cached.is_some_and(|pod| pod.view.terminating)
+}
+
+/// Returns the result of the pod's trial, or `None` until it has arrived. A failed trial does not delay the pod.
+fn try_unready(cx: &mut Context<'_>, pod: &ObjectRef) -> Option<Trial> {
+    let request = Request::TryUnready {
+        pod: pod.clone(),
+        now: cx.server_time(),
+    };
+    let result = cx
+        .outbox
+        .requests
+        .fetch(request, READINESS_FRESHNESS, cx.now)
+        .ok()?;
+    if let Err(error) = &result {
+        tracing::info!(%error, "cannot remove a replaced pod from its Services before its eviction");
+    }
+
+    Some(Trial {
+        pod_uid: pod.uid.clone(),
+        has_passed: matches!(result.as_deref(), Ok(Reply::Trial(true))),
+    })
+}
+
+/// Sends the write, and repeats it after a pause for as long as the plans contain it.
+fn set_pod_ready(cx: &mut Context<'_>, pod: ObjectRef, is_ready: bool) {
+    let now = cx.server_time();
+    let request = Request::SetPodReady { pod, is_ready, now };
+    if let Ok(Err(error)) = cx
+        .outbox
+        .requests
+        .fetch(request, READINESS_FRESHNESS, cx.now)
+    {
+        tracing::info!(%error, "failed to set the Ready condition of a replaced pod; retrying");
     }
 }
 
@@ -315,6 +405,7 @@ fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<RequestError
     let Some(Action::MarkPod {
         pod,
         detach: Some(detachment),
+        ..
     }) = trial.flatten()
     else {
         return Ok(None);

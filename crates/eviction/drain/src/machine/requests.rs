@@ -38,6 +38,11 @@ pub(super) enum Subject {
     StartEvents(String),
     /// The detachment or the return of the pod with this UID.
     PodWrite(String),
+    /// The trial of making the pod with this UID unready.
+    UnreadyTrial(String),
+    /// The write of this value to the `Ready` condition of the pod with this UID.
+    Readiness(String, bool),
+    ReplicaSet(String),
     Eviction(String),
     /// The creation or the deletion of the pre-pull pod with this name, so that neither can overtake the other.
     PrePull(String),
@@ -71,6 +76,11 @@ impl Subject {
             Request::GetStartEvents(pod) => Self::StartEvents(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
+            Request::TryUnready { pod, .. } => Self::UnreadyTrial(pod.uid.clone()),
+            Request::SetPodReady { pod, is_ready, .. } => {
+                Self::Readiness(pod.uid.clone(), *is_ready)
+            }
+            Request::WakeReplicaSet(set) => Self::ReplicaSet(set.uid.clone()),
             Request::Evict(pod) | Request::Delete(pod) => Self::Eviction(pod.uid.clone()),
             Request::PrePull { name, request } => match request {
                 PrePullRequest::Prepare(_) => Self::Original(name.clone()),

@@ -1013,8 +1013,7 @@ fn self_affinity_of_the_template_survives_anonymization() {
 
 #[test]
 fn detached_pod_belongs_to_its_deployment_but_is_not_a_replica() {
-    let mut detached = owned(pod("web-abc-0"), "apps/v1", "Deployment", "web");
-    detached["metadata"]["labels"]["belay.dev/detached"] = "true".into();
+    let detached = owned(pod("web-abc-0"), "apps/v1", "Deployment", "web");
     let chain = web(&json!({"replicas": 1}), Some("Auto"));
     for others in [&chain[..], &chain[..1]] {
         let facts = facts_of(

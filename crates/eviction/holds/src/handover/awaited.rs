@@ -15,6 +15,8 @@
 //!   first. No action is needed.
 //! - `AwaitingDetach`: Belay's controller is about to detach the pod (`handover: Detach`), or the policy's
 //!   `maxDetachedPods` is reached. The message includes any error from the API server.
+//! - `AwaitingEndpointRemoval`: The replacement pod is available, and the old pod is leaving its Services. That takes at
+//!   most 15 seconds. No action is needed.
 
 use jiff::Timestamp;
 
@@ -50,6 +52,8 @@ pub enum Awaited<'a> {
     },
     /// Enough pods are available. The controller is about to release this pod, or another held pod first.
     Turn,
+    /// The pod is replaced, and proxies are about to stop sending requests to it.
+    EndpointRemoval,
 }
 
 /// Checks that no rollout is in progress: all pods, including this one, must belong to the newest revision. Pod
@@ -158,6 +162,7 @@ impl<'a> Awaited<'a> {
             Self::Surge => "AwaitingSurge",
             Self::Detach => "AwaitingDetach",
             Self::Turn => "AwaitingTurn",
+            Self::EndpointRemoval => "AwaitingEndpointRemoval",
         }
     }
 
@@ -212,6 +217,10 @@ impl<'a> Awaited<'a> {
             }
             Self::Turn => {
                 "enough other pods are available; waiting for Belay to release this pod".to_owned()
+            }
+            Self::EndpointRemoval => {
+                "the replacement pod is available; waiting for this pod to leave its Services"
+                    .to_owned()
             }
         }
     }

@@ -118,7 +118,7 @@ pub(super) fn describe_timeout(workload: &Workload<'_>, hold: &HoldView, awaited
 /// already includes the deadline.
 pub(super) fn persist(input: &Input<'_>, original_input: &Input<'_>, plan: &mut Plan) {
     for hold in input.open_holds() {
-        if has_new_deadline(original_input, hold) && !writes_hold(plan, hold) {
+        if has_new_deadline(original_input, hold) && !plan.writes_hold(hold) {
             plan.add(vec![Action::UpdateHold {
                 hold: hold.object(),
                 status: hold.status.clone(),
@@ -133,13 +133,4 @@ fn has_new_deadline(original_input: &Input<'_>, hold: &HoldView) -> bool {
         .iter()
         .find(|(original, _)| original.uid == hold.uid)
         .is_some_and(|(original, _)| original.status.deadline != hold.status.deadline)
-}
-
-fn writes_hold(plan: &Plan, hold: &HoldView) -> bool {
-    plan.actions().any(|action| match action {
-        Action::UpdateHold { hold: target, .. } | Action::DeleteHold { hold: target } => {
-            target.uid == hold.uid
-        }
-        _ => false,
-    })
 }

@@ -17,6 +17,7 @@ use crate::answer::Allowed;
 use crate::evictors::KARPENTER;
 use crate::policy::{BudgetEffect, Settings};
 use crate::view::PodView;
+use crate::view::hold::HoldView;
 
 /// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
 pub fn exemption(
@@ -48,6 +49,7 @@ pub fn exemption_in_drain(
             && other.is_available(workload.deployment.min_ready_seconds, now)
             && !other.is_detached()
             && !other.shutdown.is_evicted
+            && !workload.may_be_scaled_down(other)
     };
     reason_to_allow(workload.budget, workload.active_pods().any(remains))
 }
@@ -81,6 +83,20 @@ pub(super) fn follows_failure(
     requested_at: Timestamp,
 ) -> bool {
     settings.is_default_policy() && workload.last_failure_at.is_some_and(|at| at > requested_at)
+}
+
+/// Returns whether the drain of a failed hold has ended, because its node has lost its removal signal since.
+///
+/// A client that pauses removes its signal between its attempts, and would never get to evict the pod.
+pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
+    let pauses = hold
+        .spec
+        .client()
+        .is_some_and(|client| client.pause.is_some());
+    settings.is_default_policy()
+        && hold.status.failed_at().is_some()
+        && hold.status.node_removal_canceled_at.is_some()
+        && !pauses
 }
 
 /// Returns whether another pod would exceed `maxSurge`, as it can during a stalled rollout.

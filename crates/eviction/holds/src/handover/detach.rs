@@ -1,11 +1,11 @@
 //! Detach handovers: making the Deployment the held pod's controller, so that its ReplicaSet creates a replacement.
 //!
 //! Nothing is written to the workload. The detached pod keeps its labels, so it still serves, and its
-//! PodDisruptionBudget still counts it. [`super::marks`] evicts it after its release, or returns it to its ReplicaSet.
+//! PodDisruptionBudget still counts it. It [leaves its Services](endpoint_removal) before its release. [`marks`] then
+//! evicts it, or returns it to its ReplicaSet.
 //!
 //! An autoscaler counts both pods, so a memory target can briefly add a replica. A Secret that the Secrets Store CSI Driver
-//! syncs gets the Deployment as an owner, so it outlives the ReplicaSets. The labels of a held pod change its Cilium
-//! identity (<https://github.com/cilium/cilium/issues/44912>).
+//! syncs gets the Deployment as an owner, so it outlives the ReplicaSets.
 //!
 //! Replacement pods are not matched to held pods. A detached pod is released for each new pod that is available, so a pod
 //! that was already broken does not block the others. It is also released if its ReplicaSet has enough available pods
@@ -26,13 +26,14 @@ mod tests;
 use jiff::Timestamp;
 
 use super::awaited::{Awaited, check_rolled_out};
+use super::endpoint_removal::{self, Step};
 use super::hold_status::{
     POD_GONE, abandon, event, held_event, is_abandoned, release, update_waiting_status,
 };
 use super::last_pod;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{deadlines, default_policy, min_ready};
+use super::{deadlines, default_policy, marks, min_ready};
 use crate::action::{Action, Detachment};
 use crate::answer::Held;
 use crate::drain::is_unrequested;
@@ -42,7 +43,7 @@ use crate::view::{DeploymentView, HoldMark, PodView, Spread};
 
 /// The active pods that the ReplicaSet of a detached pod controls.
 struct Siblings<'a> {
-    /// The pods that are available, and on a node that stays if [`Self::of`] requires that.
+    /// The pods that are available and not about to be deleted, and on a node that stays if [`Self::of`] requires that.
     serving: Vec<&'a PodView>,
     others: Vec<&'a PodView>,
     /// How many more serving pods the ReplicaSet needs to reach its replica count.
@@ -61,6 +62,7 @@ impl<'a> Siblings<'a> {
         let is_serving = |pod: &&PodView| {
             let needs_stable_node = stable_from.is_some_and(|since| is_new(pod, since));
             pod.is_available(ready_seconds, now)
+                && !workload.may_be_scaled_down(pod)
                 && (!needs_stable_node || workload.is_stable_node(pod.node.as_deref()))
         };
         let (serving, others): (Vec<_>, _) = attached_pods(workload, victim).partition(is_serving);
@@ -126,6 +128,27 @@ pub(super) fn is_still_replaced(workload: &Workload<'_>, victim: &PodView, now: 
         .any(|pod| pod.ready_since.is_some_and(|at| at.as_second() >= since))
 }
 
+/// Returns the newest pod of a detached pod's ReplicaSet, if all of that set's replicas are available without it.
+pub(crate) fn superseded_by<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Option<&'a PodView> {
+    if !victim.is_detached() {
+        return None;
+    }
+
+    let ready_seconds = workload.deployment.min_ready_seconds;
+    let siblings = Siblings::of(workload, victim, None, ready_seconds, now);
+    if siblings.vacancies > 0 {
+        return None;
+    }
+    siblings
+        .serving
+        .into_iter()
+        .max_by_key(|pod| (pod.created_at, &pod.name))
+}
+
 /// Returns what the pod's hold is waiting for.
 pub(super) fn awaited<'a>(
     workload: &Workload<'a>,
@@ -138,6 +161,10 @@ pub(super) fn awaited<'a>(
             Ok(()) => Awaited::Detach,
             Err(awaited) => awaited,
         };
+    }
+
+    if victim.shutdown.made_unready_at().is_some() {
+        return Awaited::EndpointRemoval;
     }
 
     let since = workload
@@ -175,9 +202,9 @@ fn check_detachable<'a>(
     victim: &PodView,
     now: Timestamp,
 ) -> Result<(), Awaited<'a>> {
-    // A ReplicaSet that is scaling down expects to observe the deletion of the pods that it chose. It would not observe
-    // that of a detached pod, and would stall for five minutes (`pkg/controller`, `ExpectationsTimeout`).
+    // A ReplicaSet that is scaling down would not observe the deletion of a detached pod (see `frozen`).
     if !workload.deployment.is_observed()
+        || workload.may_be_scaled_down(victim)
         || attached_pods(workload, victim).count() > desired_pods(workload, victim)
     {
         return Err(Awaited::Unobserved);
@@ -207,6 +234,7 @@ pub fn concurrency(deployment: &DeploymentView, settings: &Settings) -> usize {
 struct DetachReconciler<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
+    settings: &'a Settings,
     unsupported: Option<Unsupported>,
 }
 
@@ -214,7 +242,7 @@ struct DetachReconciler<'a> {
 pub(super) fn reconcile<'a>(
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
-    settings: &Settings,
+    settings: &'a Settings,
     may_detach: bool,
     holds: &[(&'a HoldView, Option<&'a PodView>)],
     plan: &mut Plan,
@@ -222,6 +250,7 @@ pub(super) fn reconcile<'a>(
     let reconciler = DetachReconciler {
         input,
         workload,
+        settings,
         unsupported: workload.supported(settings).err(),
     };
 
@@ -252,11 +281,12 @@ pub(super) fn reconcile<'a>(
         if is_replaced {
             replaced.push(victim);
         }
-        if let Some(release) = reconciler.end(hold, victim, is_replaced, plan) {
-            plan.add(release);
+        if let Some(ending) = reconciler.end(hold, victim, is_replaced, plan) {
+            plan.add(ending);
             continue;
         }
 
+        plan.add(Vec::from_iter(endpoint_removal::undo(victim)));
         plan.wake(hold.spec.deadline);
         let is_due = reconciler.awaited(hold, victim) == Awaited::Detach
             && !default_policy::follows_failure(workload, settings, hold.spec.requested_at);
@@ -327,7 +357,13 @@ impl<'a> DetachReconciler<'a> {
 
         let new_pods = siblings.serving.iter().filter(|pod| is_new(pod, since));
         let replaced = new_pods.count().saturating_sub(removed);
-        let unneeded = detach_times.len().saturating_sub(siblings.vacancies);
+
+        // The cache of pods can lag behind a scale-down that the ReplicaSet's status already shows.
+        let replica_set = self.workload.replica_set_of(victim);
+        let unavailable = replica_set.map_or(0, |set| set.unavailable_replicas as usize);
+        let unneeded = detach_times
+            .len()
+            .saturating_sub(siblings.vacancies.max(unavailable));
         replaced.max(unneeded)
     }
 
@@ -338,7 +374,7 @@ impl<'a> DetachReconciler<'a> {
             .any(|pod| !pod.is_detached() && pod.is_available(min_ready, self.input.now))
     }
 
-    /// Returns the release of a hold that has an outcome, or that is abandoned while no replacement makes progress.
+    /// Returns the actions that end a hold that has an outcome, or that is abandoned while no replacement makes progress.
     fn end(
         &self,
         hold: &HoldView,
@@ -348,6 +384,11 @@ impl<'a> DetachReconciler<'a> {
     ) -> Option<Vec<Action>> {
         let now = self.input.now;
         if let Some((outcome, message)) = self.outcome(hold, victim, is_replaced) {
+            if outcome == Outcome::HandedOver
+                && let Some(removal) = self.remove_endpoint(hold, victim, plan)
+            {
+                return Some(removal);
+            }
             return Some(release(hold, outcome, message, now));
         }
 
@@ -357,6 +398,35 @@ impl<'a> DetachReconciler<'a> {
             return Some(abandon(hold, now));
         }
         None
+    }
+
+    /// Returns the actions that remove a replaced pod from its Services, or `None` if the pod can be released now.
+    fn remove_endpoint(
+        &self,
+        hold: &HoldView,
+        victim: &PodView,
+        plan: &mut Plan,
+    ) -> Option<Vec<Action>> {
+        let step = endpoint_removal::next_step(self.input, self.workload, hold, victim, plan);
+        if step == Step::Release {
+            return None;
+        }
+
+        let now = self.input.now;
+        let awaited = Awaited::EndpointRemoval;
+        let message = awaited.describe(self.workload);
+        let mut status = hold.status.waiting(awaited.reason(), message, false, now);
+        status.endpoint_removal_started_at.get_or_insert(now);
+
+        // The hold records the start first, so that the removal ends whatever happens to the pod's condition.
+        let mut steps = update_waiting_status(self.workload.deployment, hold, status);
+        if step == Step::MakeUnready {
+            steps.push(Action::SetPodReady {
+                pod: victim.object(),
+                is_ready: false,
+            });
+        }
+        Some(steps)
     }
 
     /// Returns the outcome and its message if the handover has succeeded, has failed or is no longer needed.
@@ -463,6 +533,7 @@ impl<'a> DetachReconciler<'a> {
         steps.extend(held_event(self.workload.deployment, hold));
         steps.push(Action::MarkPod {
             pod: victim.object(),
+            labels: marks::labels(self.workload.deployment, self.settings),
             detach: Some(Detachment {
                 owner: hold.spec.workload.clone(),
                 since: hold.created_at,

@@ -115,7 +115,7 @@ pub(super) fn remove_lease(pod: &PodView) -> Action {
 /// Returns whether the pod is detached once the plan has been executed.
 fn is_detached_after(plan: &Plan, victim: &PodView) -> bool {
     let detaches = |action: &Action| match action {
-        Action::MarkPod { pod, detach } => detach.is_some() && *pod.uid == *victim.uid,
+        Action::MarkPod { pod, detach, .. } => detach.is_some() && *pod.uid == *victim.uid,
         _ => false,
     };
     victim.is_detached() || plan.actions().any(detaches)

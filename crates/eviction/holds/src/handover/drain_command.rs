@@ -4,9 +4,9 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use super::plan::{HandoverRules, Input, Plan};
+use super::plan::{HandoverRules, Input, Plan, Trial};
 use super::situation::Workload;
-use super::{detach, marks, method};
+use super::{detach, frozen, marks, method};
 use crate::policy::{self, Consent, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
@@ -110,7 +110,12 @@ pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldV
 
 /// Decides the next writes for a workload's holds. Each call is an eviction request, so no hold is abandoned. A
 /// stall releases no hold, because the old pod still serves.
-pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], now: Timestamp) -> Plan {
+pub fn reconcile(
+    workload: &Workload<'_>,
+    holds: &mut [HoldView],
+    trials: &[Trial],
+    now: Timestamp,
+) -> Plan {
     for hold in &mut *holds {
         hold.status.last_requested_at = Some(now);
     }
@@ -130,6 +135,7 @@ pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], now: Timestamp
         live: None,
         outlook: None,
         is_karpenter_outdated: None,
+        trials,
         refused: None,
         rules: &HandoverRules::default(),
         now,
@@ -151,6 +157,7 @@ pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], now: Timestamp
         &mut plan,
     );
     marks::finish_released(&input, &mut plan);
+    frozen::wake_replica_sets(&input, workload, &mut plan);
     method::record(&input, &mut plan);
     plan
 }

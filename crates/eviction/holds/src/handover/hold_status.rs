@@ -181,6 +181,12 @@ pub(super) fn complete_if_not_evicted(
     let starts_on_node_removal = input
         .protection
         .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
+    // The default policy holds a pod only on a node with a removal signal.
+    let has_lost_signal = input
+        .protected_workload()
+        .is_some_and(|(workload, settings)| {
+            settings.is_default_policy() && !workload.has_removal_signal(victim)
+        });
     let has_failed = hold.status.outcome.is_some_and(Outcome::is_failure);
 
     let mut status = hold.status.clone();
@@ -193,7 +199,7 @@ pub(super) fn complete_if_not_evicted(
             status.phase = Phase::Completed;
             status.completed_at = Some(input.now);
         }
-    } else if is_removal_canceled && starts_on_node_removal && has_failed {
+    } else if is_removal_canceled && (starts_on_node_removal || has_lost_signal) && has_failed {
         // Record this now, because the node may be marked for removal again before the drain ends.
         status = with_node_removal_canceled(&status, input.now);
     }

@@ -8,23 +8,25 @@
 //! that does not succeed or no replacement is available. Belay also evicts a pod whose lease keeps Karpenter from doing so.
 //!
 //! The pod is returned immediately if its hold is deleted, its ReplicaSet is scaled to zero or protection is disabled.
+//! During a drain, a replaced pod is evicted instead, because its ReplicaSet would delete the newer pod.
 //! It is also returned immediately if the hold ends because the replacement is rejected, so that the ReplicaSet
 //! observes the eviction. An abandoned drain does not return the pod while its replacement makes progress. On a node with
 //! a deadline, the end of the hold returns no replaced pod, because the ReplicaSet could delete the replacement.
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::detach::{desired_pods, is_still_replaced, lacks_pods};
-use super::do_not_disrupt;
+use super::detach::{desired_pods, is_still_replaced, lacks_pods, superseded_by};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
-use crate::action::Action;
+use super::{do_not_disrupt, endpoint_removal};
+use crate::action::{Action, HoldLabels};
 use crate::drain::is_unrequested;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
+use crate::policy::Settings;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
-use crate::view::{HoldMark, PodView};
+use crate::view::{DeploymentView, HoldMark, PodView};
 
 /// Label of a held pod.
 pub const HELD_LABEL: &str = "belay.dev/held";
@@ -45,6 +47,20 @@ const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
 /// pod's ReplicaSet create another one.
 const CONTROLLER_WAIT: SignedDuration = SignedDuration::from_secs(4);
 
+/// Returns the labels of a workload's held pods.
+///
+/// Cilium derives a pod's identity from its labels, and a change can break its connections
+/// (<https://github.com/cilium/cilium/issues/44912>). The default policy therefore adds only what a topology spread needs.
+pub fn labels(deployment: &DeploymentView, settings: &Settings) -> HoldLabels {
+    if !settings.is_default_policy() {
+        HoldLabels::All
+    } else if deployment.template.spread.is_some() {
+        HoldLabels::Held
+    } else {
+        HoldLabels::None
+    }
+}
+
 /// Marks the newly held pods that need it, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
     // The hold of an earlier drain must not return a pod that `belay drain` has detached since.
@@ -54,13 +70,17 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
         .retain(|(_, victim)| !victim.is_some_and(PodView::is_drained));
     finish_released(&without_drained, plan);
 
+    let Some((workload, settings)) = input.protected_workload() else {
+        return;
+    };
     for (hold, victim) in input.holds.iter().copied() {
         let Some(victim) = victim.filter(|victim| !victim.terminating) else {
             continue;
         };
-        if victim.hold_mark.is_none() && needs_mark(input, hold, plan) {
+        if victim.hold_mark.is_none() && needs_mark(workload, settings, hold, plan) {
             let mark = Action::MarkPod {
                 pod: victim.object(),
+                labels: labels(workload.deployment, settings),
                 detach: None,
             };
             // This must precede the write that creates the replacement, but its failure must not prevent that write.
@@ -69,25 +89,58 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
     }
 }
 
-/// Evicts or restores the marked pods of released holds.
+/// Evicts or restores the marked pods of released holds, and returns the detached pods that another client has deleted.
 pub(super) fn finish_released(input: &Input<'_>, plan: &mut Plan) {
     for (hold, victim) in input.holds.iter().copied() {
-        let Some(victim) = victim.filter(|victim| !victim.terminating) else {
+        let Some(victim) = victim.filter(|victim| victim.hold_mark.is_some()) else {
             continue;
         };
-        let needs_finishing = hold.status.phase.is_released() && victim.hold_mark.is_some();
-        if needs_finishing && let Some(action) = finish(input, hold, victim, plan) {
-            plan.add(vec![action]);
+
+        if victim.terminating {
+            // The ReplicaSet may have requested the deletion, and must observe it before the pod is gone (see `frozen`).
+            if victim.is_detached() && !victim.shutdown.is_evicted {
+                plan.sequences.insert(0, vec![unmark(victim)]);
+            }
+        } else if hold.status.phase.is_released() {
+            for action in finish(input, hold, victim, plan) {
+                plan.add(vec![action]);
+            }
         }
     }
 }
 
+/// Returns the writes that end the marks of a pod that is not terminating. Each must run even if an earlier one fails.
+pub fn restore(
+    workload: Option<&Workload<'_>>,
+    pod: &PodView,
+    grace_period_seconds: Option<i64>,
+    now: Timestamp,
+) -> Vec<Action> {
+    let Some(workload) = workload else {
+        return vec![unmark(pod)];
+    };
+
+    let mut writes = Vec::new();
+    // Karpenter does not evict a pod with a user's `do-not-disrupt`, so Belay must not either.
+    let is_drained = workload.has_removal_signal(pod) && pod.active_other_end(now).is_none();
+    if is_drained && superseded_by(workload, pod, now).is_some() {
+        writes.push(Action::EvictPod {
+            pod: pod.object(),
+            grace_period_seconds,
+        });
+    }
+    writes.push(unmark(pod));
+
+    // A ReplicaSet deletes an unready pod first, which is right only if that pod is replaced.
+    if !is_still_replaced(workload, pod, now) {
+        writes.extend(endpoint_removal::undo(pod));
+    }
+    writes
+}
+
 /// Returns whether the pod must be marked without being detached. This is only done when a method starts, so that Belay
 /// does not fight with a client that removes the label.
-fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
-    let Some((workload, settings)) = input.protected_workload() else {
-        return false;
-    };
+fn needs_mark(workload: &Workload<'_>, settings: &Settings, hold: &HoldView, plan: &Plan) -> bool {
     let is_method_starting = hold.status.phase == Phase::Pending || hold.status.reason == SWITCHING;
     if !is_method_starting || !settings.can_mark_pods() {
         return false;
@@ -108,10 +161,10 @@ fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
     !plan.status_of(hold).phase.is_released() && !plan.actions().any(marks_pod)
 }
 
-/// Returns the next write for the marked pod of a released hold.
-fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Option<Action> {
+/// Returns the next writes for the marked pod of a released hold.
+fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Vec<Action> {
     let (Some(workload), Some(released_at)) = (input.workload, hold.status.released_at) else {
-        return Some(unmark(victim));
+        return vec![unmark(victim)];
     };
 
     // If its ReplicaSet was scaled to zero or deleted, returning the pod gets it deleted like that set's other pods.
@@ -120,7 +173,12 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     let is_over =
         input.now >= marked_until && !awaits_node_termination(input, workload, hold, victim);
     if is_over || is_unwanted || !victim.is_active() {
-        return Some(unmark(victim));
+        return restore(
+            Some(workload),
+            victim,
+            hold.spec.grace_period_seconds,
+            input.now,
+        );
     }
     if input.now < marked_until {
         plan.wake(marked_until);
@@ -136,13 +194,19 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
             .is_some_and(|protection| protection.settings.can_evict_pods()),
         now: input.now,
     };
-    if victim.is_detached() {
+    let write = if victim.is_detached() {
         released.finish_detached(plan)
     } else if released.has_lease() {
         released.finish_leased(plan)
     } else {
         None
-    }
+    };
+
+    // After an eviction, the undo takes effect only if the eviction was denied.
+    write
+        .into_iter()
+        .chain(endpoint_removal::undo(victim))
+        .collect()
 }
 
 /// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier.

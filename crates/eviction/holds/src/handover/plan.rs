@@ -9,7 +9,7 @@ use super::live::LivePod;
 use crate::action::Action;
 use crate::policy::{Protection, Settings};
 use crate::view::hold::{HoldStatus, HoldView, HoldWait, Phase};
-use crate::view::{PodView, STALL_WAIT};
+use crate::view::{ObjectRef, PodView, STALL_WAIT};
 use crate::{drain, history};
 
 /// The input of one reconcile.
@@ -27,6 +27,8 @@ pub struct Input<'a> {
     pub outlook: Option<Outlook>,
     /// Whether Karpenter ignores a duration in `do-not-disrupt`, if the previous plan requested its version.
     pub is_karpenter_outdated: Option<bool>,
+    /// The results of the trials that the previous plan requested.
+    pub trials: &'a [Trial],
     /// The API server's error, if it rejected the last attempt to start a replacement pod.
     pub refused: Option<&'a str>,
     pub rules: &'a HandoverRules,
@@ -95,6 +97,15 @@ pub struct Plan {
     pub needs_outlook: Option<OutlookQuery>,
     /// Whether [`Input::is_karpenter_outdated`] is required to make further progress.
     pub needs_karpenter_version: bool,
+    /// The pods for which [`Input::trials`] is required to make further progress.
+    pub needs_trials: Vec<ObjectRef>,
+}
+
+/// Whether a detached pod can be made unready now. Live reads and dry runs show that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trial {
+    pub pod_uid: String,
+    pub has_passed: bool,
 }
 
 /// The pods to read an [`Outlook`] for.
@@ -170,6 +181,16 @@ impl Plan {
                 action,
                 Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }
             )
+        })
+    }
+
+    /// Returns whether the plan updates or deletes the hold. Another write would then conflict.
+    pub(super) fn writes_hold(&self, hold: &HoldView) -> bool {
+        self.actions().any(|action| match action {
+            Action::UpdateHold { hold: target, .. } | Action::DeleteHold { hold: target } => {
+                target.uid == hold.uid
+            }
+            _ => false,
         })
     }
 

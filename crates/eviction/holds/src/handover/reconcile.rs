@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use super::plan::{Input, Plan};
 use super::{
-    backoff, churn, deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive,
+    backoff, churn, deadlines, detach, do_not_disrupt, frozen, marks, method, min_ready, proactive,
     restart, revisions, scale, unneeded, wait,
 };
 use crate::action::Action;
@@ -92,6 +92,7 @@ fn plan_writes(input: &Input<'_>, original: &Input<'_>) -> Plan {
         scale::sync_surge_copy(workload, &mut plan);
         min_ready::restore(input, workload, &mut plan);
         revisions::prune(input, workload, &mut plan);
+        frozen::wake_replica_sets(input, workload, &mut plan);
     }
 
     // These steps come last, because they complete the writes of all other steps.

@@ -16,7 +16,7 @@ use super::situation::{self, Replacement};
 use crate::action::Action;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
-use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
+use crate::view::{PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 const OVERTAKEN: &str =
     "a new pod of the previous template is available, and the replacement pod is still not ready";
@@ -233,13 +233,7 @@ pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan)
     sets.sort_by_key(|set| &set.name);
 
     for set in sets {
-        let set = ObjectRef {
-            namespace: set.namespace.to_string(),
-            name: set.name.to_string(),
-            uid: set.uid.to_string(),
-            resource_version: set.resource_version.to_string(),
-        };
-        plan.add(vec![Action::DeleteReplicaSet { set }]);
+        plan.add(vec![Action::DeleteReplicaSet { set: set.object() }]);
     }
 }
 

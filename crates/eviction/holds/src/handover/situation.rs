@@ -242,6 +242,12 @@ impl<'a> Workload<'a> {
             .copied()
     }
 
+    /// Returns whether the pod's ReplicaSet can have requested its deletion, which the cache may not show yet.
+    pub(super) fn may_be_scaled_down(&self, pod: &PodView) -> bool {
+        self.replica_set_of(pod)
+            .is_some_and(|set| set.may_delete_pods)
+    }
+
     /// Returns how long a new pod can take to start, judging by the held pod, or `None` if that is unknown.
     pub(super) fn startup_allowance(&self, victim: &PodView) -> Option<SignedDuration> {
         let Startup::Took(seconds) = victim.startup else {

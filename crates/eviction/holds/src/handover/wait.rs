@@ -12,10 +12,10 @@ use super::plan::{Input, Outlook, Plan};
 use super::progress::{Handover, later};
 pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
-use super::{deadlines, hold_status, last_pod, outlook, step};
+use super::{deadlines, frozen, hold_status, last_pod, outlook, step};
 use crate::drain::is_unrequested;
 use crate::node_removal::NodeRemoval;
-use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, OnBlocked, Settings, Unsupported};
+use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Mode, OnBlocked, Settings, Unsupported};
 use crate::view::PodView;
 pub use crate::view::STALL_WAIT;
 pub use crate::view::hold::WaitReason;
@@ -41,6 +41,8 @@ pub struct Evidence {
     pub budget_denies: bool,
     /// The workload has no other available pod that is not released.
     pub is_last_pod: bool,
+    /// The pod's ReplicaSet lacks pods and reports no failure, so an eviction would not start a replacement either.
+    pub is_replica_set_frozen: bool,
     /// An autoscaler is removing the pod's node. It also adds nodes for unschedulable pods.
     pub has_autoscaler: bool,
     /// The pod's node terminates without waiting for its pods.
@@ -87,6 +89,9 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     if evidence.budget_denies {
         return Some(WaitReason::Budget);
     }
+    if evidence.is_last_pod && evidence.is_replica_set_frozen {
+        return Some(WaitReason::LastPod);
+    }
     if evidence.must_progress {
         return None;
     }
@@ -116,6 +121,7 @@ impl Handover<'_> {
     fn evidence(&self, outlook: Outlook, now: Timestamp) -> Evidence {
         let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
         let removal = self.workload.removal_of(self.victim);
+        let replica_set = self.workload.replica_set_of(self.victim);
 
         Evidence {
             policy_waits: self.settings.on_blocked == OnBlocked::Wait,
@@ -124,6 +130,8 @@ impl Handover<'_> {
             must_progress: self.must_progress(),
             budget_denies: outlook.budget_denies,
             is_last_pod: self.is_last_pod,
+            is_replica_set_frozen: self.settings.mode == Mode::Detach
+                && replica_set.is_some_and(|set| frozen::is_frozen(self.workload, set)),
             has_autoscaler: removal.is_some_and(NodeRemoval::is_by_autoscaler),
             has_node_deadline: removal.is_some_and(|removal| removal.until().is_some()),
             is_neighbor_stranded: outlook.is_neighbor_stranded(now),

@@ -8,7 +8,7 @@ mod tests;
 use jiff::Timestamp;
 
 use crate::action::{Action, Detachment};
-use crate::handover::{Workload, min_ready};
+use crate::handover::{Workload, marks, min_ready};
 use crate::policy::{Mode, Settings, default_mode};
 use crate::view::handover::{self, HandoverRecord};
 use crate::view::hold::{HoldView, WorkloadRef};
@@ -61,13 +61,13 @@ pub fn first_write(
     now: Timestamp,
 ) -> Option<Action> {
     match mode {
-        Mode::Detach => detach_write(workload, now),
+        Mode::Detach => detach_write(workload, settings, now),
         Mode::Restart => Some(restart_write(workload.deployment, settings, now)),
         Mode::Scale => Some(scale_write(workload, settings, now)),
     }
 }
 
-fn detach_write(workload: &Workload<'_>, now: Timestamp) -> Option<Action> {
+fn detach_write(workload: &Workload<'_>, settings: &Settings, now: Timestamp) -> Option<Action> {
     // The oldest pod changes least often, so that a rejection keeps its message.
     let oldest = workload
         .active_pods()
@@ -76,6 +76,7 @@ fn detach_write(workload: &Workload<'_>, now: Timestamp) -> Option<Action> {
 
     Some(Action::MarkPod {
         pod: oldest.object(),
+        labels: marks::labels(workload.deployment, settings),
         detach: Some(Detachment {
             owner: WorkloadRef::from_view(workload.deployment),
             since: now,

@@ -278,6 +278,8 @@ fn create_set(api: &mut Api) {
             replicas: desired,
             template_fingerprint: api.release.into(),
             failure: None,
+            may_delete_pods: false,
+            unavailable_replicas: 0,
         },
         release: api.release,
         desired,

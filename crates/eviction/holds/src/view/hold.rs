@@ -147,7 +147,8 @@ pub struct HoldStatus {
     /// The Deployment's revision just before the restart, written before the restart itself. It prevents a second
     /// restart even if another client removes the record from the Deployment.
     pub from_revision: Option<u64>,
-    /// When the restart or the detached pod was observed, or when the surge started (Scale).
+    /// When the restart or the detached pod was observed, when that pod's ReplicaSet was last woken, or when the surge
+    /// started (Scale).
     pub restarted_at: Option<Timestamp>,
     /// When a revert of the first restart was observed. Stored here because `rollout undo` also removes the records.
     pub reverted_at: Option<Timestamp>,
@@ -162,8 +163,11 @@ pub struct HoldStatus {
     pub completed_at: Option<Timestamp>,
     /// Since when the API server has rejected the replacement pod, or Belay's write that would start it.
     pub write_rejected_at: Option<Timestamp>,
-    /// When the node of a released hold was no longer being removed. Allows another proactive handover.
+    /// When the node of a released hold was no longer being removed. Allows another proactive handover, and ends the
+    /// drain of a failed hold under the default policy.
     pub node_removal_canceled_at: Option<Timestamp>,
+    /// When Belay started to remove the detached pod from its Services.
+    pub endpoint_removal_started_at: Option<Timestamp>,
     /// Why an open handover's hold continues.
     pub wait: Option<HoldWait>,
 }
@@ -401,6 +405,7 @@ impl HoldStatus {
             outcome: Some(outcome),
             released_at: Some(now),
             write_rejected_at: None,
+            endpoint_removal_started_at: None,
             wait: None,
             ..self.clone()
         }

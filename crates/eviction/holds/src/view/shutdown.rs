@@ -18,6 +18,8 @@ pub struct Shutdown {
     pub grace_seconds: u32,
     /// `metadata.deletionTimestamp`, the end of the grace period, in Unix seconds. 0 unless the pod is terminating.
     pub deletion_second: u32,
+    /// When Belay set the `Ready` condition to False, in Unix seconds. 0 unless the pod has that condition.
+    pub made_unready_second: u32,
 }
 
 impl Shutdown {
@@ -26,6 +28,14 @@ impl Shutdown {
         start
             .saturating_add(SignedDuration::from_secs(self.grace_seconds.into()))
             .unwrap_or(Timestamp::MAX)
+    }
+
+    /// Returns since when the pod's `Ready` condition is the one with which Belay removes it from its Services.
+    pub fn made_unready_at(self) -> Option<Timestamp> {
+        if self.made_unready_second == 0 {
+            return None;
+        }
+        Timestamp::from_second(self.made_unready_second.into()).ok()
     }
 
     /// Returns the end of a terminating pod's grace period.

@@ -1,10 +1,8 @@
 //! Performs the steps that [`belay_holds::order`] decides for a node's pods.
 
-use std::collections::BTreeSet;
-use std::rc::Rc;
-
 use belay_forecast::WorkloadId;
 use belay_holds::order::{self, EvictionHarm, Step};
+use std::rc::Rc;
 
 use super::Emptying;
 use crate::consent;
@@ -33,13 +31,8 @@ impl Emptying {
         cx: &mut Context<'_>,
         record: &mut Record,
     ) -> Flow<Vec<WaitMessage>> {
-        let running: BTreeSet<String> = self
-            .departures
-            .remaining()
-            .filter(|pod| pod.view.is_active() && !self.evictions.is_allowed(pod))
-            .map(|pod| pod.uid().to_owned())
-            .collect();
-        self.handovers.advance(cx, &running)?;
+        self.handovers
+            .advance(cx, self.departures.remaining(), &self.evictions)?;
         self.await_writes(cx)?;
 
         // The record needs what the workloads of the new departures must get back.

@@ -56,6 +56,12 @@ impl Model {
                 held_pod::mark_for_drain(metadata, detachment)
             }),
             Request::Return(pod) => self.update_pod(&pod.uid, held_pod::unmark),
+            Request::TryUnready { pod, .. } => {
+                let pod = self.pod(&pod.uid);
+                Reply::Trial(pod.is_some_and(|pod| pod.is_active() && self.budget_allows(pod)))
+            }
+            Request::SetPodReady { pod, is_ready, .. } => self.set_pod_ready(&pod.uid, *is_ready),
+            Request::WakeReplicaSet(_) => Reply::Written,
             Request::Evict(pod) => self.evict(&pod.uid)?,
             Request::Delete(pod) => self.delete(&pod.uid)?,
             Request::PrePull { name, request } => self.respond_to_pre_pull(name, request)?,
@@ -125,13 +131,17 @@ impl Model {
         Ok(self.get_node(name))
     }
 
-    /// Like `update_held_pod`, this ignores a pod that is terminating or gone.
+    fn set_pod_ready(&mut self, uid: &str, is_ready: bool) -> Reply {
+        let mut pods = self.pods.iter_mut();
+        if let Some(pod) = pods.find(|pod| pod.uid == uid && pod.is_active()) {
+            pod.set_made_unready((!is_ready).then_some(self.now));
+            self.publish();
+        }
+        Reply::Written
+    }
+
     fn update_pod(&mut self, uid: &str, decide: impl Fn(&ObjectMeta) -> Changes) -> Reply {
-        if let Some(pod) = self
-            .pods
-            .iter_mut()
-            .find(|pod| pod.uid == uid && pod.is_active())
-        {
+        if let Some(pod) = self.pods.iter_mut().find(|pod| pod.uid == uid) {
             let changes = decide(&pod.metadata);
             if !changes.is_empty() {
                 pod.apply(changes);
@@ -168,7 +178,9 @@ impl Model {
         let mut budgets = counts.budgets.iter();
         budgets
             .find(|budget| budget.selects(pod))
-            .is_none_or(|budget| budget.healthy - usize::from(pod.is_ready) >= budget.min_available)
+            .is_none_or(|budget| {
+                budget.healthy - usize::from(pod.is_serving()) >= budget.min_available
+            })
     }
 
     fn plan(&mut self, node: &str, query: &DrainQuery) -> Result<Reply, RequestError> {

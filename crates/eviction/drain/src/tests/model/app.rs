@@ -205,7 +205,7 @@ impl App {
                 continue;
             }
             for budget in &mut counts.budgets {
-                budget.healthy += usize::from(pod.is_ready && budget.selects(pod));
+                budget.healthy += usize::from(pod.is_serving() && budget.selects(pod));
             }
             if !pod.is_detached {
                 counts.owned += 1;

@@ -244,6 +244,11 @@ fn report_pod(pod: &mut ModelPod, app: &App, kubelet: &Kubelet, now: Seconds) {
         return;
     }
 
+    // The kubelet restores the `Ready` condition every ten seconds.
+    if now % 10 == 0 {
+        pod.set_made_unready(None);
+    }
+
     let ready_at = (pod.started_at + pod.workload.startup).max(app.starts_blocked_until);
     pod.fails_probe = !pod.is_ready && failing_stage == Some(PodStage::Readiness);
     let has_started = pod.is_ready || (now >= ready_at && !pod.fails_probe);

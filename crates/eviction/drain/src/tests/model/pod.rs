@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use belay_cache::held_pod::Changes;
+use belay_holds::handover::endpoint_removal::UNREADY_REASON;
 use belay_holds::ownership::Key;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -62,6 +63,8 @@ pub(crate) struct ModelPod {
     pub(crate) exits_at: Seconds,
     pub(super) stage: Stage,
     pub(super) is_ready: bool,
+    /// Since when another client's value has replaced the kubelet's `Ready` condition.
+    pub(super) made_unready_at: Option<Seconds>,
     pub(super) started_at: Seconds,
     /// The boot of the node in which the containers started.
     pub(crate) boot: u32,
@@ -125,6 +128,7 @@ impl ModelPod {
             exits_at: FOREVER,
             stage: Stage::Created,
             is_ready: false,
+            made_unready_at: None,
             started_at: now,
             boot: 0,
             metadata: serde_json::from_value(metadata).unwrap(),
@@ -166,7 +170,7 @@ impl ModelPod {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.is_ready && self.is_active()
+        self.is_ready && self.made_unready_at.is_none() && self.is_active()
     }
 
     /// Returns when the pod's grace period ends, if it is terminating.
@@ -194,6 +198,14 @@ impl ModelPod {
         if self.is_ready != is_ready {
             self.is_ready = is_ready;
             self.readiness_changed_at = now;
+            self.made_unready_at = None;
+            self.rendered = None;
+        }
+    }
+
+    pub(super) fn set_made_unready(&mut self, since: Option<Seconds>) {
+        if self.is_ready && self.made_unready_at.is_some() != since.is_some() {
+            self.made_unready_at = since;
             self.rendered = None;
         }
     }
@@ -259,6 +271,7 @@ impl ModelPod {
     pub(super) fn describe(&self) -> String {
         let state = match self.stage {
             _ if self.deleted_at.is_some() => "terminating",
+            _ if self.made_unready_at.is_some() => "leaving its Services",
             _ if self.is_detached => "detached",
             _ if self.is_ready => "ready",
             _ if self.obstacle == Some(Obstacle::Crash) => "crashing",
@@ -327,12 +340,18 @@ impl ModelPod {
             Stage::Succeeded => "Succeeded",
             _ => "Running",
         };
+        let mut ready = condition("Ready", self.is_ready, self.readiness_changed_at);
+        if let Some(since) = self.made_unready_at {
+            ready = condition("Ready", false, since);
+            ready["reason"] = json!(UNREADY_REASON);
+        }
         json!({
             "phase": phase,
             "startTime": timestamp(self.scheduled_at),
             "conditions": [
                 condition("PodScheduled", true, self.scheduled_at),
-                condition("Ready", self.is_ready, self.readiness_changed_at),
+                condition("ContainersReady", self.is_ready, self.readiness_changed_at),
+                ready,
             ],
             "containerStatuses": [
                 {"name": "main", "ready": self.is_ready, "restartCount": self.restarts, "state": state},

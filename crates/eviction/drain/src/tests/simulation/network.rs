@@ -49,6 +49,7 @@ fn is_write(request: &Request) -> bool {
         Request::PatchNode { .. }
             | Request::Detach { .. }
             | Request::Return(_)
+            | Request::SetPodReady { .. }
             | Request::Evict(_)
             | Request::Delete(_)
             | Request::PrePull {

@@ -23,7 +23,7 @@ fn add_available_pod(scene: &mut Scene) {
 
 #[test]
 fn only_the_last_pod_on_a_drained_node_is_held() {
-    let table: [(&str, Change, Option<Allowed>); 7] = [
+    let table: [(&str, Change, Option<Allowed>); 8] = [
         ("the last pod", |_| {}, None),
         (
             "no signal",
@@ -48,6 +48,14 @@ fn only_the_last_pod_on_a_drained_node_is_held() {
             |scene| {
                 add_available_pod(scene);
                 scene.named("other").shutdown.is_evicted = true;
+            },
+            None,
+        ),
+        (
+            "the ReplicaSet can be deleting the other pod",
+            |scene| {
+                add_available_pod(scene);
+                scene.sets[0].may_delete_pods = true;
             },
             None,
         ),
@@ -211,4 +219,54 @@ fn client_that_does_not_retry_is_not_held() {
 
     scene.settings().consent = Consent::Owner;
     assert!(!scene.settings().ignores_evictor(fleetlock));
+}
+
+#[test]
+fn pod_gets_only_the_label_that_a_spread_needs() {
+    use crate::action::HoldLabels;
+    use crate::view::Spread;
+
+    let table = [
+        (Consent::Default, None, HoldLabels::None),
+        (Consent::Default, Some(Spread::Preferred), HoldLabels::Held),
+        (Consent::Group, None, HoldLabels::All),
+    ];
+    for (consent, spread, expected) in table {
+        let mut scene = drained(1);
+        scene.settings().consent = consent;
+        scene.deployment.template.spread = spread;
+
+        let plan = scene.plan();
+        let labels = plan.actions().find_map(|action| match action {
+            crate::action::Action::MarkPod { labels, .. } => Some(*labels),
+            _ => None,
+        });
+        assert_eq!(labels, Some(expected));
+    }
+}
+
+#[test]
+fn uncordon_ends_the_drain_of_a_failed_hold_unless_its_client_pauses() {
+    let cluster_autoscaler = "system:serviceaccount:kube-system:cluster-autoscaler";
+    for (evictor, is_uncordoned, expected) in [
+        ("drainer", true, true),
+        ("drainer", false, false),
+        (cluster_autoscaler, true, false),
+    ] {
+        let mut scene = drained(1);
+        let hold = &mut scene.holds[0];
+        evictor.clone_into(&mut hold.spec.evictor);
+        hold.status = hold.status.released(Outcome::Failed, String::new(), START);
+        if is_uncordoned {
+            scene.removals.clear();
+        }
+
+        scene.settle();
+        let settings = scene.settings().clone();
+        assert_eq!(
+            is_drain_canceled(&settings, &scene.holds[0]),
+            expected,
+            "{evictor}"
+        );
+    }
 }

@@ -378,6 +378,7 @@ fn expired_pod_is_evicted_with_the_requested_grace_period_if_its_node_terminates
         };
         let plan = crate::handover::reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: vec![(&scene.holds[0], Some(&scene.pods[0]))],
@@ -459,5 +460,64 @@ proptest! {
             prop_assert!(detached <= limit.unsigned_abs() as usize);
         }
         prop_assert_eq!(scene.summary(), vec![DONE; desired]);
+    }
+}
+
+#[test]
+fn sibling_counts_only_after_its_replica_set_has_scaled_down() {
+    struct Case {
+        may_delete_pods: bool,
+        unavailable_replicas: u32,
+        is_released: bool,
+    }
+    let table = [
+        Case {
+            may_delete_pods: true,
+            unavailable_replicas: 0,
+            is_released: false,
+        },
+        // The ReplicaSet has deleted the sibling, which the cache does not show yet.
+        Case {
+            may_delete_pods: false,
+            unavailable_replicas: 1,
+            is_released: false,
+        },
+        Case {
+            may_delete_pods: false,
+            unavailable_replicas: 0,
+            is_released: true,
+        },
+    ];
+    for case in table {
+        let mut scene = Scene::crowded(Mode::Detach, 2).with(|scene| scene.holds.truncate(1));
+        scene.settle();
+
+        scene.scale_to(1);
+        scene.sets[0].may_delete_pods = case.may_delete_pods;
+        scene.sets[0].unavailable_replicas = case.unavailable_replicas;
+        scene.settle();
+        assert_eq!(scene.pods[0].terminating, case.is_released);
+    }
+}
+
+#[test]
+fn replaced_pod_is_evicted_instead_of_returned_during_a_drain() {
+    for (is_replaced, is_cordoned, is_evicted) in [
+        (true, true, true),
+        (true, false, false),
+        (false, true, false),
+    ] {
+        let mut scene = detached(1).with(|scene| scene.protection = None);
+        scene.named("x").ready_since = is_replaced.then_some(scene.now);
+        if is_cordoned {
+            scene.removals.insert("node-1", cordoned_long_ago());
+        }
+
+        scene.settle();
+        assert_eq!(
+            scene.pods[0].terminating, is_evicted,
+            "{is_replaced} {is_cordoned}"
+        );
+        assert!(!scene.pods[0].is_detached());
     }
 }

@@ -314,7 +314,7 @@ fn released_pod_is_evicted_before_its_lease_ends() {
         Case {
             name: "protection is disabled",
             outcome: Outcome::NotNeeded,
-            writes: &["unmark"],
+            writes: &["evict", "unmark"],
             ..usual
         },
         usual,

@@ -12,7 +12,7 @@ fn drained() -> Scene {
 fn step(scene: &mut Scene, second: i64) {
     scene.now = after(second);
     for _ in 0..3 {
-        let plan = reconcile(&scene.workload(), &mut scene.holds.clone(), scene.now);
+        let plan = reconcile(&scene.workload(), &mut scene.holds.clone(), &[], scene.now);
         scene.apply(plan);
     }
 }

@@ -235,6 +235,7 @@ impl Stage {
         };
         reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self

@@ -196,6 +196,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
     let scene = Scene::requested();
     let plan = reconcile(&Input {
         is_karpenter_outdated: None,
+        trials: &[],
         workload: None,
         protection: None,
         holds: vec![(&scene.holds[0], None)],

@@ -89,6 +89,7 @@ impl Case {
         };
         reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: scene

@@ -231,6 +231,7 @@ impl World {
         let outlook = Some(self.outlook);
         reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload,
             protection,
             holds,
@@ -363,6 +364,8 @@ impl World {
             | Action::MarkPod { .. }
             | Action::SetDoNotDisrupt { .. }
             | Action::UnmarkPod { .. }
+            | Action::SetPodReady { .. }
+            | Action::WakeReplicaSet { .. }
             | Action::EvictPod { .. }
             | Action::EvictReplacement { .. }
             | Action::DeleteOwner { .. }

@@ -316,6 +316,7 @@ impl World {
         };
         let plan = crate::handover::reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             holds: scene

@@ -176,6 +176,7 @@ impl World {
         }
         reconcile(&Input {
             is_karpenter_outdated: None,
+            trials: &[],
             workload: Some(&cached.workload(reversed)),
             protection: protection.as_ref(),
             holds,

@@ -1,0 +1,68 @@
+//! Wakes a ReplicaSet that has stopped creating pods.
+//!
+//! A ReplicaSet that deletes a pod just as Belay detaches it does not observe that deletion. It then creates no pod until
+//! its expectation has expired after five minutes, and something else triggers a reconcile (`pkg/controller`,
+//! `ExpectationsTimeout`). The chart's admission policy denies such a deletion, and [`super::marks`] shows it to the
+//! ReplicaSet. This module covers a pod that is gone before either can act.
+
+#[cfg(test)]
+mod tests;
+
+use jiff::SignedDuration;
+
+use super::plan::{Input, Plan};
+use super::progress::later;
+use super::situation::Workload;
+use crate::action::Action;
+use crate::view::ReplicaSetView;
+use crate::view::hold::{HoldStatus, HoldView, Mode, Phase};
+
+const WAKE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+
+/// Returns whether the ReplicaSet lacks pods, and reports no reason for that.
+pub(super) fn is_frozen(workload: &Workload<'_>, set: &ReplicaSetView) -> bool {
+    let pods = workload
+        .active_pods()
+        .filter(|pod| pod.replica_set.as_ref() == Some(&set.uid) && !pod.is_detached());
+    set.failure.is_none() && pods.count() < usize::try_from(set.replicas).unwrap_or(0)
+}
+
+/// Wakes each frozen ReplicaSet that Belay has detached a pod from. The hold's `restartedAt` paces these writes.
+pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
+    for set in &workload.replica_sets {
+        let is_from_set = |hold: &&HoldView| {
+            hold.status.method == Some(Mode::Detach)
+                && hold.status.phase != Phase::Completed
+                && set.template_hash.as_deref() == Some(&hold.spec.victim_hash)
+        };
+        let holds = input.holds.iter().map(|(hold, _)| *hold);
+        let latest = holds
+            .filter(is_from_set)
+            .filter_map(|hold| Some((hold.status.restarted_at?, hold)))
+            .max_by_key(|(prompted_at, _)| *prompted_at);
+        let Some((prompted_at, hold)) = latest else {
+            continue;
+        };
+        if !is_frozen(workload, set) || plan.writes_hold(hold) {
+            continue;
+        }
+
+        let due_at = later(prompted_at, WAKE_INTERVAL);
+        if input.now < due_at {
+            plan.wake(due_at);
+            continue;
+        }
+
+        let status = HoldStatus {
+            restarted_at: Some(input.now),
+            ..hold.status.clone()
+        };
+        plan.add(vec![
+            Action::UpdateHold {
+                hold: hold.object(),
+                status,
+            },
+            Action::WakeReplicaSet { set: set.object() },
+        ]);
+    }
+}
