@@ -63,17 +63,24 @@ fn observed(workload: &Workload<'_>, pod: &PodView) -> Option<SignedDuration> {
         return None;
     };
 
-    let startup = SignedDuration::from_secs(seconds.into());
     let after_failure = workload
         .last_failure_at
         .and_then(|failed_at| time_to_ready_after(pod, failed_at));
-    Some(after_failure.map_or(startup, |time| time.min(startup)))
+    Some(after_failure.unwrap_or(SignedDuration::from_secs(seconds.into())))
 }
 
-/// Returns how long after `time` a pod became ready, if it existed and was not ready at that time.
+/// Returns how long after `time` a pod became ready, if its startup was under way at that time. A pod that had no node
+/// yet was not waiting for a lock.
 fn time_to_ready_after(pod: &PodView, time: Timestamp) -> Option<SignedDuration> {
-    let ready_since = pod.ready_since?;
-    (pod.created_at <= time && time <= ready_since).then(|| ready_since.duration_since(time))
+    let Startup::Took(seconds) = pod.startup else {
+        return None;
+    };
+
+    let startup = SignedDuration::from_secs(seconds.into());
+    let remaining = pod.ready_since?.duration_since(time);
+    (SignedDuration::ZERO..=startup)
+        .contains(&remaining)
+        .then_some(remaining)
 }
 
 /// Returns whether a pod has become ready only after a handover had failed, as one does that waits for a lock.

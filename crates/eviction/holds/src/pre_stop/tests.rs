@@ -141,14 +141,43 @@ fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
 }
 
 #[test]
-fn pod_that_has_waited_for_its_predecessor_prevents_the_sleep() {
-    let mut scene = Scene::quiet();
-    scene.victim().created_at = after(0);
-    scene.victim().ready_since = Some(after(70));
-    let settings = scene.settings().clone();
+fn pod_that_was_running_and_unready_at_a_failure_prevents_the_sleep() {
+    struct Case {
+        name: &'static str,
+        scheduled_at: u32,
+        failed_at: Option<i64>,
+        expected: Option<u32>,
+    }
+    let table = [
+        Case {
+            name: "no handover has failed",
+            scheduled_at: 0,
+            failed_at: None,
+            expected: Some(5),
+        },
+        Case {
+            name: "it waited for a lock",
+            scheduled_at: 0,
+            failed_at: Some(60),
+            expected: None,
+        },
+        Case {
+            name: "it waited for a node",
+            scheduled_at: 65,
+            failed_at: Some(60),
+            expected: Some(5),
+        },
+    ];
+    for case in table {
+        let mut scene = Scene::quiet();
+        scene.victim().created_at = after(0);
+        scene.victim().ready_since = Some(after(70));
+        scene.victim().startup = Startup::Took(70 - case.scheduled_at);
+        let settings = scene.settings().clone();
 
-    let mut workload = scene.workload();
-    assert_eq!(seconds(&workload, &settings, after(100)), Some(5));
-    workload.last_failure_at = Some(after(60));
-    assert_eq!(seconds(&workload, &settings, after(100)), None);
+        let mut workload = scene.workload();
+        workload.last_failure_at = case.failed_at.map(after);
+        let found = seconds(&workload, &settings, after(100));
+        assert_eq!(found, case.expected, "{}", case.name);
+    }
 }
