@@ -223,6 +223,12 @@ impl PodSpec {
         pre_stop::lacks_delay(containers)
     }
 
+    /// Returns whether any container has a `preStop` hook of any kind.
+    pub fn has_pre_stop_hook(&self) -> bool {
+        let mut containers = self.containers.iter().chain(&self.init_containers);
+        containers.any(|container| container.lifecycle.pre_stop.is_some())
+    }
+
     /// Returns the longest sleep that a `preStop` hook declares. The hooks of all containers run concurrently.
     pub fn pre_stop_sleep_seconds(&self) -> u32 {
         self.containers

@@ -33,6 +33,7 @@ pub struct ServiceSpec {
     #[serde(rename = "type")]
     pub type_: String,
     pub external_traffic_policy: String,
+    pub internal_traffic_policy: String,
     /// Empty unless it is the class of EKS Auto Mode.
     pub load_balancer_class: String,
     /// The load balancer sends traffic directly to pods. It is derived from annotations, which are not stored.
@@ -53,6 +54,11 @@ impl ServiceSpec {
     /// Returns whether external traffic arrives at node ports, and each node forwards it only to its own pods.
     pub fn has_local_node_ports(&self) -> bool {
         self.has_node_ports() && self.external_traffic_policy == "Local" && !self.targets_pods
+    }
+
+    /// Returns whether a node forwards any of the Service's traffic only to its own pods.
+    pub fn has_local_traffic_policy(&self) -> bool {
+        self.external_traffic_policy == "Local" || self.internal_traffic_policy == "Local"
     }
 
     pub fn is_local_load_balancer(&self) -> bool {

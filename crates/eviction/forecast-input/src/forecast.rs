@@ -407,6 +407,7 @@ fn own_facts(pod: &Pod) -> PodFacts {
         runs_once: pod.spec.runs_once(),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
         grace_seconds: saturating_seconds(grace.as_secs()),
+        has_pre_stop_hook: pod.spec.has_pre_stop_hook(),
         sleep_seconds: pod.spec.pre_stop_sleep_seconds(),
         startup_seconds: startups::startup_seconds(pod),
         has_local_data,

@@ -157,6 +157,8 @@ pub struct Workload {
     pub accepted: Vec<FindingReason>,
     /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
     pub local_load_balancer: Option<String>,
+    /// One of those Services has an internal or external traffic policy of `Local`.
+    pub has_local_traffic_policy: bool,
     /// A Service whose load balancer targets the workload's pods.
     pub pod_target: Option<PodTarget>,
     /// New pods are Ready only once that load balancer uses them.
@@ -325,6 +327,8 @@ pub struct PodFacts {
     pub is_terminating: bool,
     /// `spec.terminationGracePeriodSeconds`, or its default of 30.
     pub grace_seconds: u32,
+    /// A container has a `preStop` hook of any kind.
+    pub has_pre_stop_hook: bool,
     /// The sleep that a `preStop` hook declares, or 0. Unlike the grace period, it is a duration and not a limit.
     pub sleep_seconds: u32,
     /// How long the pod took to become ready. `None` if it is not ready or the input does not show the time.

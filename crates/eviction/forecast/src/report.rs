@@ -580,7 +580,7 @@ pub enum FindingReason {
     LocalDataLost,
     /// A replacement pod can be scheduled on the cordoned node. `Blocked` if the client waits until the node is empty.
     ToleratesCordon,
-    /// A pod behind a Service stops without a delay, so requests can fail.
+    /// A pod behind a Service stops without a delay, so requests can fail. Not reported if `Detach` first removes the pod from its Services.
     NoPreStop,
     /// Belay can hold a pod for longer than the eviction client waits.
     HoldOutlastsEvictor,

@@ -13,6 +13,7 @@ pub(super) struct Service {
     pub(super) is_load_balancer: bool,
     /// The type is `LoadBalancer`, and a node forwards its traffic only to the pods on that node.
     pub(super) is_local_load_balancer: bool,
+    pub(super) has_local_traffic_policy: bool,
 }
 
 impl Service {
@@ -47,6 +48,7 @@ impl Services {
                 },
                 is_load_balancer: spec.type_ == "LoadBalancer",
                 is_local_load_balancer: spec.is_local_load_balancer(),
+                has_local_traffic_policy: spec.has_local_traffic_policy(),
                 selector: spec.selector,
             });
         }

@@ -209,6 +209,9 @@ impl Workloads {
                 .iter()
                 .find(|service| service.is_local_load_balancer)
                 .map(|service| service.name.name.clone()),
+            has_local_traffic_policy: services
+                .iter()
+                .any(|service| service.has_local_traffic_policy),
             pod_target: self
                 .pod_targets
                 .find(&key.namespace, &first_pod.labels)

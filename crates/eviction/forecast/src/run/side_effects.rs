@@ -1,5 +1,6 @@
 //! Reports what the removal of a pod destroys or interrupts.
 
+use belay_holds::policy::Mode;
 use belay_kube_rules::eviction::Controller;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
@@ -70,8 +71,8 @@ pub(super) fn report_side_effects(
     if is_real && inventory.controller(pod) == Controller::None {
         recorder.report(pod, FindingReason::UnmanagedPod, node, is_certain);
     }
-    if is_serving && facts.lacks_pre_stop && !advice::must_stop_promptly(inventory, facts.workload)
-    {
+    let stops_as_endpoint = facts.lacks_pre_stop && !leaves_services_first(cluster, pod, cause);
+    if is_serving && stops_as_endpoint && !advice::must_stop_promptly(inventory, facts.workload) {
         recorder.report(pod, FindingReason::NoPreStop, node, is_certain);
     }
 
@@ -90,6 +91,23 @@ pub(super) fn report_side_effects(
         let is_blocking = waits_until_empty && cause != Cause::Forced;
         report_tolerated_cordon(cluster, recorder, pod, node, is_blocking);
     }
+}
+
+/// Returns whether Belay removes the pod from its Services, and evicts it only once proxies have observed that.
+fn leaves_services_first(cluster: &Cluster<'_>, pod: PodIndex, cause: Cause) -> bool {
+    let facts = cluster.inventory.pod(pod);
+    let workload = cluster.inventory.workload_of(pod);
+
+    let uses_detach = facts
+        .handover
+        .is_some_and(|handover| handover.mode == Mode::Detach);
+    let was_detached = matches!(cluster.denied.get(pod), Some(Denial::Detached));
+    let is_skipped =
+        facts.has_pre_stop_hook || workload.has_readiness_gate || workload.has_local_traffic_policy;
+    // A load balancer that targets pods needs much longer than Belay waits.
+    let is_long_enough = workload.pod_target.is_none();
+
+    cause == Cause::HandedOver && (uses_detach || was_detached) && !is_skipped && is_long_enough
 }
 
 /// Reports an outage unless a pod remains that the load balancer already uses.

@@ -2,13 +2,13 @@ use belay_holds::order::LastPod;
 use belay_holds::policy::Mode;
 use serde_json::json;
 
-use super::{Cluster, PARALLEL, SCALE, reasons, rows};
+use super::{Cluster, DETACH, PARALLEL, SCALE, reasons, rows};
 use crate::FindingReason::{
     BudgetAllowsNone, HoldOutlastsEvictor, JobInterrupted, MultipleBudgets, NoNodeForReplacement,
-    NoReplicaLeft,
+    NoPreStop, NoReplicaLeft,
 };
 use crate::PodOutcome::{Blocked, HandedOver, Moved, Pending, Waits};
-use crate::{BusyHold, ForecastResult, HandoverFacts, WorkloadKind};
+use crate::{BusyHold, Facts, ForecastResult, HandoverFacts, WorkloadKind};
 
 fn protect(cluster: Cluster, handover: HandoverFacts) -> Cluster {
     cluster.with(|facts| {
@@ -32,6 +32,70 @@ fn handover_does_not_reliably_bypass_overlapping_budgets() {
         "{}",
         forecast.findings[0].fix
     );
+}
+
+#[test]
+fn missing_sleep_is_reported_unless_detach_removes_the_pod_from_its_services() {
+    struct Case {
+        name: &'static str,
+        nodes: &'static [usize],
+        handover: HandoverFacts,
+        change: fn(&mut Facts),
+        is_reported: bool,
+    }
+    let last_pod = Case {
+        name: "a last pod",
+        nodes: &[1],
+        handover: HandoverFacts {
+            is_default_policy: true,
+            ..DETACH
+        },
+        change: |_| {},
+        is_reported: false,
+    };
+    let reported = Case {
+        is_reported: true,
+        ..last_pod
+    };
+    let table = [
+        Case {
+            name: "a replica without a handover",
+            nodes: &[1, 2],
+            ..reported
+        },
+        Case {
+            name: "Scale",
+            handover: SCALE,
+            ..reported
+        },
+        Case {
+            name: "a hook",
+            change: |facts| facts.pods[0].has_pre_stop_hook = true,
+            ..reported
+        },
+        Case {
+            name: "a readiness gate",
+            change: |facts| facts.workloads[0].has_readiness_gate = true,
+            ..reported
+        },
+        Case {
+            name: "a Local traffic policy",
+            change: |facts| facts.workloads[0].has_local_traffic_policy = true,
+            ..reported
+        },
+        last_pod,
+    ];
+    for case in table {
+        let cluster = Cluster::new(2)
+            .web(case.nodes)
+            .with(|facts| facts.pods[0].lacks_pre_stop = true)
+            .with(case.change);
+        let forecast = protect(cluster, case.handover).drain(&["n1"]);
+
+        let mut findings = forecast.findings.iter();
+        let is_reported = findings.any(|finding| finding.reason == NoPreStop);
+        assert_eq!(is_reported, case.is_reported, "{}", case.name);
+    }
 }
 
 #[test]
