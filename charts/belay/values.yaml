@@ -139,7 +139,8 @@ evictionHold:
     # Action if a handover makes no progress: `Release` the pod early, or `Wait` until the timeout.
     onBlocked: Release
     # Seconds of the `preStop` sleep that new pods get if a Service selects them and they have no hook. 0 disables it.
-    preStopSeconds: 5
+    # If null, the default policy adds no sleep, and a workload with the annotation gets 5 seconds.
+    preStopSeconds: null
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
 # message are unset by default. All other values shown are the defaults.

@@ -269,6 +269,16 @@ fn objects_without_a_namespace_are_cluster_scoped_ones() {
 }
 
 #[test]
+fn sleep_of_zero_is_rendered_and_null_is_omitted() {
+    for seconds in [None, Some(json!(0)), Some(json!(5))] {
+        let values = json!({"evictionHold": {"defaultPolicy": {"preStopSeconds": seconds}}});
+        let config = Objects::render(&values).config();
+        let policy = &config["evictionHold"]["defaultPolicy"];
+        assert_eq!(policy.get("preStopSeconds"), seconds.as_ref());
+    }
+}
+
+#[test]
 fn configuration_file_has_the_expected_keys() {
     let expected = json!({
         "evictionHold": {
@@ -290,7 +300,6 @@ fn configuration_file_has_the_expected_keys() {
                 "onFailure": "Release",
                 "maxDetachedPods": 10,
                 "onBlocked": "Release",
-                "preStopSeconds": 5,
             },
         },
         "consolidation": {

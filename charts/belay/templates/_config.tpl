@@ -37,7 +37,10 @@ evictionHold:
     onFailure: {{ $hold.defaultPolicy.onFailure }}
     maxDetachedPods: {{ int $hold.defaultPolicy.maxDetachedPods }}
     onBlocked: {{ $hold.defaultPolicy.onBlocked }}
+    {{- /* 0 differs from null, which the previous version cannot read during an upgrade. */}}
+    {{- if not (kindIs "invalid" $hold.defaultPolicy.preStopSeconds) }}
     preStopSeconds: {{ int $hold.defaultPolicy.preStopSeconds }}
+    {{- end }}
     {{- with $hold.defaultPolicy.exclude }}
     exclude: {{ toJson . }}
     {{- end }}

@@ -210,14 +210,16 @@ fn warnings(pod: &ObservedPod) -> Vec<String> {
 
 fn workload_warnings(facts: &hold::Facts<'_>) -> Vec<String> {
     // For an unprotected workload, the webhook's response already includes the annotation error.
-    let (Some(_), Some(workload)) = (facts.protection, facts.workload) else {
+    let (Some(protection), Some(workload)) = (facts.protection, facts.workload) else {
         return Vec::new();
     };
 
-    let pod = workload.deployment.template.of_pods(facts.victim);
-    annotation_error(workload.deployment)
+    let deployment = workload.deployment;
+    let template = deployment.template.of_pods(facts.victim);
+    let pod = protection.settings.in_drain(template, deployment.replicas);
+    annotation_error(deployment)
         .into_iter()
-        .chain(pod.warnings(&workload.deployment.title()))
+        .chain(pod.warnings(&deployment.title()))
         .collect()
 }
 

@@ -319,11 +319,10 @@ fn summarize(
         lines
             .push("A drain waits only for the last available pod, or to open a budget.".to_owned());
     }
-    if selected.template().lacks_pre_stop_hook
-        && let Some(seconds) = pre_stop::seconds(workload, settings, now)
-    {
+    if let Some(sleep) = pre_stop::sleep(workload, settings, now) {
         lines.push(format!(
-            "New pods get a preStop sleep of {seconds}s, if a Service selects them."
+            "New pods get a preStop sleep of {}s, if a Service selects them.",
+            sleep.seconds
         ));
     }
     lines

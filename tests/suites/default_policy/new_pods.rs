@@ -1,12 +1,12 @@
 //! What Belay adds to new pods, and that an admission policy that rejects it prevents no pod.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Expected, Namespace, PodInfo, Workload};
+use belay_e2e::world::{Expected, Namespace, PodInfo, Web, Workload};
 use serde_json::{Value, json};
 
 use super::comparison::{Capacity, Uncordon, compare, drain, seen, with_default_policy};
 use super::replicas::on_one_node;
-use crate::support::SOON;
+use crate::support::{SOON, events_with};
 
 /// Rejects the namespace's new pods for which the CEL expression is true, and waits until it rejects `example`.
 async fn reject_pods(ns: &Namespace, expression: &str, example: Value) -> anyhow::Result<()> {
@@ -94,28 +94,72 @@ fn sleep_and_grace(pod: &PodInfo) -> anyhow::Result<(Option<i64>, Option<i64>)> 
     Ok((sleep, spec.termination_grace_period_seconds))
 }
 
-/// Creates a Deployment, and returns once every webhook replica has cached it.
-async fn cached_web(ns: &Namespace) -> anyhow::Result<Workload> {
+/// Creates the Deployment, and returns once every webhook replica has cached it.
+async fn cached(web: Web<'_>) -> anyhow::Result<Workload> {
+    let ns = web.namespace();
     ns.nodes(1).await?;
-    let web = ns.web("web").grace(10).create().await?;
+    let web = web.grace(10).create().await?;
     web.available(SOON).await?;
     seen(ns, &web, Expected::Held).await?;
     Ok(web)
 }
 
-#[test]
-fn new_pod_gets_a_sleep_and_its_template_does_not() {
-    with_default_policy(Capacity::Ample, "sleep", async |ns: &Namespace| {
-        let web = cached_web(ns).await?;
-        let first = web.only_pod().await?;
-        web.scale(2).await?;
-        let deployment = web.available(SOON).await?;
+fn opted_in(ns: &Namespace) -> Web<'_> {
+    ns.web("web").annotation("belay.dev/handover", "Auto")
+}
 
-        let pods = web.pods().await?;
-        let second = pods.iter().find(|pod| pod.uid != first.uid);
-        let found = sleep_and_grace(second.context("no second pod")?)?;
+/// Adds a replica, and returns its pod.
+async fn second_pod(web: &Workload) -> anyhow::Result<PodInfo> {
+    let first = web.only_pod().await?;
+    web.scale(2).await?;
+    web.available(SOON).await?;
+
+    let mut pods = web.pods().await?.into_iter();
+    pods.find(|pod| pod.uid != first.uid)
+        .context("no second pod")
+}
+
+/// Returns what admission can change in a pod. Masks its namespace, which also selects its nodes, and generated names.
+fn admitted_fields(ns: &Namespace, pod: PodInfo) -> anyhow::Result<String> {
+    let metadata = pod.pod.metadata;
+    let mut labels = metadata.labels.unwrap_or_default();
+    labels.remove("pod-template-hash");
+
+    let mut spec = pod.pod.spec.context("the pod has no spec")?;
+    spec.node_name = None;
+    let mut volumes = spec.volumes.iter().flatten();
+    let token_volume = volumes.find(|volume| volume.name.starts_with("kube-api-access-"));
+
+    let fields = json!({"labels": labels, "annotations": metadata.annotations,
+        "finalizers": metadata.finalizers, "spec": spec});
+    let text = fields.to_string().replace(ns.name(), "NAMESPACE");
+    Ok(match token_volume {
+        Some(volume) => text.replace(&volume.name, "TOKEN"),
+        None => text,
+    })
+}
+
+#[test]
+fn new_pod_is_identical_to_one_without_belay() {
+    with_default_policy(Capacity::Ample, "identical", async |ns: &Namespace| {
+        let pods = compare(ns, async |ns: &Namespace| {
+            let web = cached(ns.web("web")).await?;
+            admitted_fields(ns, second_pod(&web).await?)
+        });
+        let pods = pods.await?;
+        ensure!(pods.with_belay == pods.without_belay, "{pods:#?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn new_pod_gets_a_sleep_after_an_opt_in_and_its_template_does_not() {
+    with_default_policy(Capacity::Ample, "sleep", async |ns: &Namespace| {
+        let web = cached(opted_in(ns)).await?;
+        let found = sleep_and_grace(&second_pod(&web).await?)?;
         ensure!(found == (Some(5), Some(15)), "{found:?}");
 
+        let deployment = web.deployment().await?;
         let template = serde_json::to_string(&deployment.spec.template)?;
         ensure!(!template.contains("preStop"), "{template}");
         Ok(())
@@ -125,7 +169,7 @@ fn new_pod_gets_a_sleep_and_its_template_does_not() {
 #[test]
 fn rejected_sleep_prevents_no_pod() {
     with_default_policy(Capacity::Ample, "rejected-sleep", async |ns: &Namespace| {
-        let web = cached_web(ns).await?;
+        let web = cached(opted_in(ns)).await?;
         let example = json!({"terminationGracePeriodSeconds": 15});
         reject_pods(
             ns,
@@ -135,6 +179,9 @@ fn rejected_sleep_prevents_no_pod() {
         .await?;
 
         web.scale(4).await?;
-        web.available(SOON).await.map(drop)
+        web.available(SOON).await?;
+        events_with(ns, "web", &["PreStopSleepOmitted"])
+            .await
+            .map(drop)
     });
 }

@@ -1,5 +1,7 @@
 //! Well-known annotations. For `karpenter.sh/do-not-disrupt`, see [`crate::do_not_disrupt`].
 
+use std::collections::BTreeMap;
+
 /// Pod annotation read by Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
@@ -102,3 +104,14 @@ pub const VPA_MARKS: [&str; 2] = ["vpaUpdates", "vpaInPlaceUpdated"];
 
 /// Cluster API's node annotation with the name of the node's Machine (`MachineAnnotation` in `common_types.go`).
 pub const CLUSTER_API_MACHINE: &str = "cluster.x-k8s.io/machine";
+
+/// The API server rejects an object whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
+/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
+const MAX_EXISTING_BYTES: usize = 252 << 10;
+
+/// Returns whether Belay can add its annotations to these without exceeding the API server's size limit.
+pub fn has_capacity(existing: Option<&BTreeMap<String, String>>) -> bool {
+    let entries = existing.into_iter().flatten();
+    let bytes: usize = entries.map(|(key, value)| key.len() + value.len()).sum();
+    bytes <= MAX_EXISTING_BYTES
+}

@@ -26,8 +26,8 @@ use belay_holds::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_holds::node_removal::PREEMPTION_SCHEDULED;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
 use belay_holds::policy::{
-    DEFAULT_MAX_DETACHED_PODS, DEFAULT_PRE_STOP_SECONDS, HANDOVER_ANNOTATION, Mode, OnFailure,
-    PolicyView, Settings, stateful_set_annotation_error,
+    DEFAULT_MAX_DETACHED_PODS, HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings,
+    stateful_set_annotation_error,
 };
 use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::view::hold::{
@@ -501,9 +501,7 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
             },
             pre_stop_seconds: spec
                 .pre_stop_seconds
-                .map_or(DEFAULT_PRE_STOP_SECONDS, |seconds| {
-                    u32::try_from(seconds).unwrap_or(0)
-                }),
+                .map(|seconds| u32::try_from(seconds).unwrap_or(0)),
             field_manager: spec.field_manager.clone(),
             ignore_evictors: spec.ignore_evictors.clone(),
             ..Settings::default()

@@ -76,8 +76,8 @@ pub struct DefaultPolicyConfig {
     pub on_failure: api::OnFailure,
     /// What to do if waiting cannot make a replacement pod available.
     pub on_blocked: api::OnBlocked,
-    /// The `preStop` sleep that new pods get. 0 disables it.
-    pub pre_stop_seconds: u32,
+    /// The `preStop` sleep that new pods get. 0 disables it. If unset, only workloads with the annotation get one.
+    pub pre_stop_seconds: Option<u32>,
 }
 
 impl Default for DefaultPolicyConfig {
@@ -93,7 +93,7 @@ impl Default for DefaultPolicyConfig {
             on_failure: api::OnFailure::Release,
             max_detached_pods: policy::DEFAULT_MAX_DETACHED_PODS,
             on_blocked: api::OnBlocked::Release,
-            pre_stop_seconds: policy::DEFAULT_PRE_STOP_SECONDS,
+            pre_stop_seconds: None,
         }
     }
 }
@@ -117,7 +117,10 @@ impl DefaultPolicyConfig {
             return Err(("evictionHold.defaultPolicy.maxDetachedPods", problem));
         }
 
-        if self.pre_stop_seconds > MAX_PRE_STOP_SECONDS {
+        if self
+            .pre_stop_seconds
+            .is_some_and(|seconds| seconds > MAX_PRE_STOP_SECONDS)
+        {
             let problem = format!("must be from 0 to {MAX_PRE_STOP_SECONDS}");
             return Err(("evictionHold.defaultPolicy.preStopSeconds", problem));
         }

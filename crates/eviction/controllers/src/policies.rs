@@ -10,6 +10,9 @@
 //! - `NotProtected` (Warning, Protect, workload): A workload without a HandoverPolicy has opted in, but the API server
 //!   rejects a dry run of its handover, or its standby replicas are not ready. The note starts with the reason that a
 //!   policy would report.
+//! - `PreStopSleepOmitted` (Warning, Protect, workload): The API server rejected one of the workload's pods, so Belay
+//!   adds no `preStop` sleep to its new pods for 10 minutes. If the error in the note is about the sleep or the grace
+//!   period, add a hook to the pod template, or set `preStopSeconds: 0`.
 
 mod dry_runs;
 pub mod quotas;
@@ -280,8 +283,8 @@ impl Controller {
         }
     }
 
-    /// Returns the Events for a namespace's ignored handover annotations, and for the findings about workloads that
-    /// have no HandoverPolicy. Includes the Events that were already reported.
+    /// Returns the Events for a namespace's ignored handover annotations and omitted sleeps, and for the findings about
+    /// workloads that have no HandoverPolicy. Includes the Events that were already reported.
     fn warnings(&self, namespace: &str, results: &DryRunResults) -> Vec<Event> {
         let warning = |regarding, reason, note| Event {
             namespace: namespace.to_owned(),
@@ -293,6 +296,7 @@ impl Controller {
             note,
         };
         let index = &self.shared.index;
+        let default = &self.shared.settings.load().default_policy;
         let now = Clock::wall();
 
         let mut events: Vec<_> = index
@@ -301,18 +305,20 @@ impl Controller {
             .map(|(about, note)| warning(about, "HandoverAnnotationIgnored", note))
             .collect();
 
-        let findings = index.map_protected(
-            namespace,
-            &self.shared.settings.load().default_policy,
-            |workload, protection| {
-                let note = finding_without_policy(workload, &protection, results, now)?;
-                Some(warning(
-                    Reference::workload(workload.deployment),
-                    "NotProtected",
-                    note,
-                ))
-            },
-        );
+        if !self.shared.excludes(namespace) {
+            for (about, note) in index.omitted_sleeps(namespace, default, now) {
+                events.push(warning(about, "PreStopSleepOmitted", note));
+            }
+        }
+
+        let findings = index.map_protected(namespace, default, |workload, protection| {
+            let note = finding_without_policy(workload, &protection, results, now)?;
+            Some(warning(
+                Reference::workload(workload.deployment),
+                "NotProtected",
+                note,
+            ))
+        });
         events.extend(findings.into_iter().flatten());
         events
     }

@@ -61,10 +61,18 @@ pub struct Spec {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Container {
+    pub(crate) image: String,
     pub(crate) lifecycle: Option<Lifecycle>,
     pub(crate) ports: Vec<Port>,
-    pub(crate) readiness_probe: Option<IgnoredAny>,
+    pub(crate) liveness_probe: Option<Probe>,
+    pub(crate) startup_probe: Option<Probe>,
     pub(crate) resources: Resources,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Probe {
+    pub(crate) termination_grace_period_seconds: Option<i64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -74,15 +82,30 @@ pub(crate) struct Lifecycle {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct Hook {
-    pub(crate) sleep: Option<Sleep>,
+    sleep: Option<Sleep>,
+    exec: Option<IgnoredAny>,
+    http_get: Option<IgnoredAny>,
+    tcp_socket: Option<IgnoredAny>,
+}
+
+impl Hook {
+    pub(crate) fn sleeps_for(&self, seconds: u32) -> bool {
+        let sleep = self.sleep.as_ref();
+        sleep.is_some_and(|sleep| sleep.seconds == i64::from(seconds))
+    }
+
+    /// Returns whether the hook has an action other than `sleep`. It has both if a webhook has merged two hooks.
+    pub(crate) fn has_other_action(&self) -> bool {
+        self.exec.is_some() || self.http_get.is_some() || self.tcp_socket.is_some()
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Sleep {
-    pub(crate) seconds: i64,
+struct Sleep {
+    seconds: i64,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -1,6 +1,6 @@
-//! `POST /mutate/pods`: adds a `preStop` sleep to the pods of protected workloads. During a handover, it also keeps a
-//! replacement pod off the held pod's node, and makes its topology spread ignore the held pod. It registers Belay as an
-//! eviction responder of protected pods, if the API server supports responders.
+//! `POST /mutate/pods`: during a handover, keeps a replacement pod off the held pod's node, and makes its topology spread
+//! ignore the held pod. The pods of a workload that has opted in also get a `preStop` sleep, and Belay as an eviction
+//! responder if the API server supports responders. The default policy adds only a sleep that the user has configured.
 //!
 //! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
 //! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
@@ -10,6 +10,7 @@ use std::borrow::Cow;
 
 use belay_holds::new_pod::NewPod;
 use belay_holds::node_affinity::{self, AffinityPatch};
+use belay_holds::policy::Consent;
 use belay_holds::{lifecycle, pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
@@ -84,12 +85,15 @@ impl Creation<'_> {
         } = *self;
         let index = &handlers.index;
 
-        let is_protected = !settings.rules.excludes(namespace)
-            && index.protects_new_pod(namespace, workload, &settings.default_policy);
+        let consent = if settings.rules.excludes(namespace) {
+            None
+        } else {
+            index.consent(namespace, workload, &settings.default_policy)
+        };
         // A pod with a node name bypasses the scheduler.
         let is_replacement =
-            pod.spec.node_name.is_none() && index.is_in_handover(namespace, workload);
-        if !(is_protected || is_replacement) || is_mirror(pod) || self.may_be_rejected() {
+            pod.spec.node_name.is_none() && index.is_in_handover(namespace, workload, consent);
+        if !(consent.is_some() || is_replacement) || is_mirror(pod) || self.may_be_rejected() {
             return None;
         }
 
@@ -99,9 +103,14 @@ impl Creation<'_> {
             nodes = index.nodes_to_avoid(namespace, workload, pod);
             additions.extend(self.spread_without_held_pods().unwrap_or_default());
         }
-        if is_protected {
+        // Without the entry, the last responder calls the eviction API, so the webhook still holds the pod.
+        if matches!(consent, Some(Consent::Owner | Consent::Group)) {
             additions.extend(self.responder());
-            additions.extend(self.sleep());
+        }
+
+        let mut operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
+        if consent.is_some() {
+            operations.extend(self.sleep());
         }
 
         let own_affinity = parse_optional(pod.spec.affinity.as_deref())
@@ -110,10 +119,10 @@ impl Creation<'_> {
         let affinity = node_affinity::patch(&nodes, &own_affinity);
         if affinity.is_some() {
             handlers.metrics.affinity_added();
-        } else if additions.is_empty() {
+        } else if operations.is_empty() {
             return None;
         }
-        Some(encode_with_affinity(affinity, additions))
+        Some(encode_with_affinity(affinity, &operations))
     }
 
     /// Returns whether a change could prevent the pod's creation. Without a working watch, Belay would not notice that.
@@ -157,18 +166,16 @@ impl Creation<'_> {
         Some(operation)
     }
 
-    /// Returns the operations that add the `preStop` sleep.
-    fn sleep(&self) -> Vec<AddOperation> {
+    /// Returns the operations that add the `preStop` sleep, or remove that of an earlier invocation.
+    fn sleep(&self) -> Vec<PatchOperation> {
         let index = &self.handlers.index;
-        if !index.has_service(self.namespace, &self.pod.metadata.labels) {
-            return Vec::new();
-        }
-
         let default = &self.settings.default_policy;
         let now = self.handlers.clock.now().wall;
-        match index.pre_stop_seconds(self.namespace, self.workload, default, now) {
-            Some(seconds) => pre_stop::patch(self.pod, seconds),
-            None => Vec::new(),
+        match index.pre_stop_sleep(self.namespace, self.workload, default, now) {
+            Some(sleep) if index.has_service(self.namespace, &self.pod.metadata.labels) => {
+                pre_stop::patch(self.pod, sleep)
+            }
+            _ => Vec::new(),
         }
     }
 }
@@ -177,20 +184,20 @@ fn parse_optional(raw: Option<&RawValue>) -> serde_json::Result<Option<Value>> {
     raw.map(|raw| serde_json::from_str(raw.get())).transpose()
 }
 
-/// Serializes a JSON Patch that has the affinity's operations, followed by `additions`.
+/// Serializes a JSON Patch that has the affinity's operations, followed by `operations`.
 fn encode_with_affinity(
     affinity: Option<AffinityPatch<'_>>,
-    additions: Vec<AddOperation>,
+    operations: &[PatchOperation],
 ) -> Vec<u8> {
     let mut json = Vec::with_capacity(INITIAL_CAPACITY);
     json.push(b'[');
     if let Some(affinity) = affinity {
         affinity.write(&mut json);
     }
-    for addition in additions {
+    for operation in operations {
         let is_first = json == b"[";
         let separator = if is_first { "" } else { "," };
-        append(&mut json, separator, &PatchOperation::Add(addition));
+        append(&mut json, separator, operation);
     }
     json.push(b']');
     json
@@ -202,19 +209,9 @@ pub fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
     serde_json::to_vec(&operations).ok()
 }
 
-/// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
-/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
-const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
-
 /// Returns whether Belay can add its annotations without exceeding the API server's size limit.
 pub fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
-    let existing_bytes: usize = meta
-        .annotations
-        .iter()
-        .flatten()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
-    existing_bytes <= MAX_EXISTING_ANNOTATION_BYTES
+    belay_kube_rules::annotations::has_capacity(meta.annotations.as_ref())
 }
 
 /// Returns an operation that adds `value` at the path `keys` under `metadata`.

@@ -274,7 +274,9 @@ fn policy_protection(
             .is_none();
     let may_be_unseen = is_deployment_missing
         || (handlers.stale_error().is_some()
-            && !index.protects_new_pod(namespace, &workload, default_policy));
+            && index
+                .consent(namespace, &workload, default_policy)
+                .is_none());
 
     PolicyProtection {
         strategy,

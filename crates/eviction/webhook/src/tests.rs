@@ -3,6 +3,7 @@
 mod busy_evictions;
 mod canary;
 mod handovers;
+mod new_pods;
 mod pinned;
 mod server;
 

@@ -102,6 +102,33 @@ async fn serving_container_without_a_delay_is_reported() {
 }
 
 #[tokio::test]
+async fn missing_hook_of_a_single_replica_is_reported_only_if_detach_cannot_replace_it() {
+    let quits = "[{name: checkout, lifecycle: {preStop: {exec: {command: [nginx, -s, quit]}}}}]";
+    let gated = "[{name: checkout}], readinessGates: [{conditionType: target-health}]";
+    for (handover, containers, is_reported) in [
+        ("Auto", "[{name: checkout}]", false),
+        ("Scale", "[{name: checkout}]", true),
+        ("Auto", quits, true),
+        ("Auto", gated, true),
+    ] {
+        let dump = DUMP.replace("[{name: checkout}]", containers);
+        let explainer = explainer(&dump, Some(&PROTECTED.replace("Auto", handover)));
+
+        let workload = explainer.workload(WorkloadKind::Deployment, "shop", "checkout");
+        let workload = json!(workload.await.unwrap());
+        let pod = explainer.pod("shop", "checkout-5b8f7c9d64-h2vlr");
+        let pod = json!(pod.await.unwrap());
+        for report in [workload, pod] {
+            assert_eq!(
+                report["warnings"].to_string().contains("preStop"),
+                is_reported,
+                "{handover} {containers}: {report:#}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn error_does_not_claim_that_a_missing_object_is_not_in_the_cluster() {
     let explainer = explainer(DUMP, None);
     let errors = [

@@ -151,15 +151,10 @@ impl HandoverSpec {
         pre_stop::lacks_delay(self.containers.iter().map(TemplateContainer::stop_behavior))
     }
 
-    /// Returns whether that remains true if each container without a hook gets a sleep.
-    pub fn has_hook_without_sleep(&self) -> bool {
-        pre_stop::lacks_delay(self.containers.iter().map(|container| {
-            let behavior = container.stop_behavior();
-            pre_stop::Container {
-                sleeps: behavior.sleeps || container.lifecycle.pre_stop.is_none(),
-                ..behavior
-            }
-        }))
+    /// Returns whether a regular container has a `preStop` hook of any kind.
+    pub fn has_pre_stop_hook(&self) -> bool {
+        let mut containers = self.containers.iter();
+        containers.any(|container| container.lifecycle.pre_stop.is_some())
     }
 
     /// Returns whether the pod is a well-known database, broker or cache.

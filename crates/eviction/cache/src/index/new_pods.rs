@@ -6,10 +6,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use belay_config::DefaultPolicy;
+use belay_holds::action::Reference;
+use belay_holds::answer::format_time;
 use belay_holds::new_pod::NewPod;
 use belay_holds::node_affinity::{self, HandoverState};
-use belay_holds::pre_stop;
+use belay_holds::policy::Consent;
+use belay_holds::pre_stop::{self, Sleep};
 use belay_holds::view::hold::Phase;
+use belay_holds::view::{DeploymentView, ReplicaSetView};
 use jiff::{SignedDuration, Timestamp};
 
 use super::changes::{Affected, Indexed};
@@ -23,8 +27,15 @@ const PAUSE_AFTER_REJECTION: SignedDuration = SignedDuration::from_mins(10);
 #[derive(Default)]
 pub(super) struct NewPods {
     services: NamespacedMap<SelectingService>,
-    /// When a ReplicaSet's failure last ended, by the UID of its workload.
-    rejected_until: HashMap<Box<str>, Timestamp>,
+    /// The latest failure of a ReplicaSet, by the UID of its workload.
+    rejections: HashMap<Box<str>, Rejection>,
+}
+
+struct Rejection {
+    /// The API server's error.
+    message: Box<str>,
+    /// Until when the workload's pods remain unchanged.
+    paused_until: Timestamp,
 }
 
 impl NewPods {
@@ -33,11 +44,45 @@ impl NewPods {
         self.services.is_empty()
     }
 
-    /// Records that the API server rejected the workload's pods until `now`, and forgets the older rejections.
-    pub(super) fn end_rejection(&mut self, workload_uid: &str, now: Timestamp) {
-        self.rejected_until
-            .retain(|_, at| now.duration_since(*at) < PAUSE_AFTER_REJECTION);
-        self.rejected_until.insert(workload_uid.into(), now);
+    /// Records the failure that a ReplicaSet had until its update at `now`, if any, and forgets the older rejections.
+    pub(super) fn note_rejection(
+        &mut self,
+        before: &ReplicaSetView,
+        now: Timestamp,
+        affected: &mut Affected,
+    ) {
+        let (Some(message), Some(workload)) = (&before.failure, &before.deployment) else {
+            return;
+        };
+
+        let rejection = Rejection {
+            message: message.clone(),
+            paused_until: now.saturating_add(PAUSE_AFTER_REJECTION).unwrap_or(now),
+        };
+        self.rejections.retain(|_, older| now < older.paused_until);
+        self.rejections.insert(workload.clone(), rejection);
+        affected.policies.push(before.namespace.clone());
+    }
+}
+
+impl State {
+    fn has_failing_set(&self, deployment: &DeploymentView) -> bool {
+        let sets = self.replica_sets_of(deployment);
+        sets.iter().any(|set| set.failure.is_some())
+    }
+
+    fn pre_stop_sleep(
+        &self,
+        deployment: &DeploymentView,
+        default: &DefaultPolicy,
+        now: Timestamp,
+    ) -> Option<Sleep> {
+        let settings = self.protection(deployment, default)?.settings;
+        // Most pods get no sleep, and need not wait until their workload's pods are collected.
+        if settings.sleep_seconds() == 0 {
+            return None;
+        }
+        pre_stop::sleep(&self.workload(deployment), &settings, now)
     }
 }
 
@@ -50,19 +95,60 @@ impl Index {
             return false;
         };
 
-        let ended_at = state.new_pods.rejected_until.get(deployment.uid.as_str());
-        ended_at.is_some_and(|at| now.duration_since(*at) < PAUSE_AFTER_REJECTION)
-            || state
-                .replica_sets_of(deployment)
-                .iter()
-                .any(|set| set.failure.is_some())
+        let rejection = state.new_pods.rejections.get(deployment.uid.as_str());
+        rejection.is_some_and(|rejection| now < rejection.paused_until)
+            || state.has_failing_set(deployment)
     }
 
-    /// Returns whether the workload has a hold that is not completed.
-    pub fn is_in_handover(&self, namespace: &str, workload: &str) -> bool {
+    /// Returns the workloads whose new pods lack their `preStop` sleep because of a rejection, each with an Event's note.
+    /// Omits those whose pods are still rejected, because they get no pod at all.
+    pub fn omitted_sleeps(
+        &self,
+        namespace: &str,
+        default: &DefaultPolicy,
+        now: Timestamp,
+    ) -> Vec<(Reference, String)> {
+        let state = self.state.read();
+
+        let mut omitted = Vec::new();
+        for (uid, rejection) in &state.new_pods.rejections {
+            if now < rejection.paused_until
+                && let Some(key) = state.deployment_names.get(uid)
+                && &*key.namespace == namespace
+                && let Some(deployment) = state.deployment(key)
+                && !state.has_failing_set(deployment)
+                && state.pre_stop_sleep(deployment, default, now).is_some()
+            {
+                let note = format!(
+                    "Belay adds no preStop sleep to the new pods of {} until {}, because the API server rejected a pod: {}",
+                    deployment.title(),
+                    format_time(rejection.paused_until, now),
+                    rejection.message
+                );
+                omitted.push((Reference::workload(deployment), note));
+            }
+        }
+        omitted
+    }
+
+    /// Returns whether a new pod of the workload can be a held pod's replacement.
+    ///
+    /// A released pod can remain for minutes, even after its drain. Only a workload that has opted in avoids its node then.
+    pub fn is_in_handover(
+        &self,
+        namespace: &str,
+        workload: &str,
+        consent: Option<Consent>,
+    ) -> bool {
+        let end = if consent == Some(Consent::Default) {
+            Phase::Released
+        } else {
+            Phase::Completed
+        };
+
         let state = self.state.read();
         let mut holds = state.holds_of(&WorkloadKey::new(namespace, workload));
-        holds.any(|hold| hold.status.phase != Phase::Completed)
+        holds.any(|hold| hold.status.phase < end)
     }
 
     /// Returns the nodes that a new pod of the workload should avoid.
@@ -84,30 +170,29 @@ impl Index {
         })
     }
 
-    /// Returns whether the workload is protected. Returns false if it is not cached yet.
-    pub fn protects_new_pod(
+    /// Returns who requested the workload's protection. Returns `None` if it is not protected, or not cached yet.
+    pub fn consent(
         &self,
         namespace: &str,
         workload: &str,
         default: &DefaultPolicy,
-    ) -> bool {
+    ) -> Option<Consent> {
         let state = self.state.read();
-        get(&state.deployments, namespace, workload)
-            .is_some_and(|deployment| state.protection(deployment, default).is_some())
+        let deployment = get(&state.deployments, namespace, workload)?;
+        Some(state.protection(deployment, default)?.settings.consent)
     }
 
     /// Returns the `preStop` sleep for the workload's pods, if it is protected and can have one.
-    pub fn pre_stop_seconds(
+    pub fn pre_stop_sleep(
         &self,
         namespace: &str,
         workload: &str,
         default: &DefaultPolicy,
         now: Timestamp,
-    ) -> Option<u32> {
+    ) -> Option<Sleep> {
         let state = self.state.read();
         let deployment = get(&state.deployments, namespace, workload)?;
-        let protection = state.protection(deployment, default)?;
-        pre_stop::seconds(&state.workload(deployment), &protection.settings, now)
+        state.pre_stop_sleep(deployment, default, now)
     }
 
     /// Returns whether a Service selects a pod with these labels.

@@ -226,9 +226,9 @@ impl Indexed for ReplicaSetView {
             return;
         };
 
-        if let (Some(_), Some(workload)) = (&before.failure, &before.deployment) {
-            state.new_pods.end_rejection(workload, Clock::wall());
-        }
+        state
+            .new_pods
+            .note_rejection(&before, Clock::wall(), affected);
 
         // A ReplicaSet can be relabeled out of its Deployment, or recreated with the same name.
         let is_recreated = before.uid != uid;

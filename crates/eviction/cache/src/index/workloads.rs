@@ -119,9 +119,15 @@ impl SelectedWorkload<'_> {
         }
     }
 
-    /// Returns the properties of the workload's pods.
+    /// Returns the properties of the workload's pods when they are drained.
     pub fn template(&self) -> TemplateView {
-        self.deployment.template.of_pods(self.pods.iter().copied())
+        let template = self.deployment.template.of_pods(self.pods.iter().copied());
+        match &self.protection {
+            Some(protection) => protection
+                .settings
+                .in_drain(template, self.deployment.replicas),
+            None => template,
+        }
     }
 
     /// Returns the input from which a policy's status is computed.

@@ -23,7 +23,8 @@ pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView
 
     TemplateView {
         lacks_pre_stop_hook: spec.lacks_pre_stop_delay(),
-        has_hook_without_sleep: spec.has_hook_without_sleep(),
+        has_pre_stop_hook: spec.has_pre_stop_hook(),
+        has_readiness_gate: !spec.readiness_gates.is_empty(),
         lacks_readiness_probe,
         is_pinned_to_node: !spec.node_name.is_empty() || spec.selects_one_node(),
         can_be_pinned: spec.can_be_pinned(),

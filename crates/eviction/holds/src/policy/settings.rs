@@ -12,6 +12,7 @@
 
 use super::unsupported::Unsupported;
 use crate::evictors::{self, RetryLimit};
+use crate::view::TemplateView;
 use crate::view::hold::Mode;
 
 /// The default maximum duration of a hold. Equals a Deployment's default `progressDeadlineSeconds`, after which
@@ -24,8 +25,9 @@ pub const DEFAULT_SURGE_REPLICAS: i32 = 1;
 /// The default `maxDetachedPods`. It covers the pods that a workload usually has on one node.
 pub const DEFAULT_MAX_DETACHED_PODS: i32 = 10;
 
-/// The default `preStopSeconds`. In measurements, proxies stopped sending requests to a deleted pod within 3 seconds.
-pub const DEFAULT_PRE_STOP_SECONDS: u32 = 5;
+/// The default `preStopSeconds` of a workload that has opted in. In measurements, proxies stopped sending requests to a
+/// deleted pod within 3 seconds.
+const DEFAULT_PRE_STOP_SECONDS: u32 = 5;
 
 /// Who requested a workload's handovers. The less its owner knows of them, the less they may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,8 +68,8 @@ pub struct Settings {
     pub ignore_evictors: Vec<String>,
     /// The methods that the Helm values disable. No policy can override this.
     pub disabled: Vec<Mode>,
-    /// `preStopSeconds`: the sleep that new pods get. 0 disables it.
-    pub pre_stop_seconds: u32,
+    /// `preStopSeconds`, if the user has set it. See [`Self::sleep_seconds`].
+    pub pre_stop_seconds: Option<u32>,
     pub consent: Consent,
 }
 
@@ -86,7 +88,7 @@ impl Default for Settings {
             field_manager: None,
             ignore_evictors: Vec::new(),
             disabled: Vec::new(),
-            pre_stop_seconds: DEFAULT_PRE_STOP_SECONDS,
+            pre_stop_seconds: None,
             consent: Consent::Owner,
         }
     }
@@ -106,6 +108,25 @@ impl Settings {
     /// Returns whether the default policy protects the workload.
     pub fn is_default_policy(&self) -> bool {
         self.consent == Consent::Default
+    }
+
+    /// Returns the `preStop` sleep that new pods get, or 0. A sleep also slows down rollouts and deletions, so the default
+    /// policy adds one only on request.
+    pub fn sleep_seconds(&self) -> u32 {
+        match self.pre_stop_seconds {
+            Some(seconds) => seconds,
+            None if self.is_default_policy() => 0,
+            None => DEFAULT_PRE_STOP_SECONDS,
+        }
+    }
+
+    /// Returns the properties of a workload's pods when they are drained. The default policy hands over only the last
+    /// pod, so other replicas stop as without Belay.
+    pub fn in_drain(&self, template: TemplateView, replicas: i32) -> TemplateView {
+        if self.is_default_policy() && replicas > 1 {
+            return template;
+        }
+        template.handed_over_by(self.mode)
     }
 
     /// Returns whether the policy allows the evictions of this user. The default policy holds none for a client that does

@@ -1,5 +1,3 @@
-use json_patch::PatchOperation;
-
 use super::*;
 use crate::testing::Scene;
 use crate::view::{IntOrPercent, Startup};
@@ -13,8 +11,11 @@ fn server() -> Value {
 }
 
 fn patched(pod: &Value) -> Value {
-    let operations = patch(&serde_json::from_value(pod.clone()).unwrap(), 5);
-    let operations: Vec<_> = operations.into_iter().map(PatchOperation::Add).collect();
+    let sleep = Sleep {
+        seconds: 5,
+        template_grace_seconds: 30,
+    };
+    let operations = patch(&serde_json::from_value(pod.clone()).unwrap(), sleep);
     let mut pod = pod.clone();
     json_patch::patch(&mut pod, &operations).unwrap();
     pod
@@ -28,11 +29,10 @@ fn add_container(pod: &mut Value, container: Value) {
 }
 
 #[test]
-fn containers_without_a_hook_get_the_sleep_and_the_grace_period_is_raised_once() {
+fn all_containers_get_the_sleep_and_the_grace_period_is_raised_once() {
     let sleep = json!({"sleep": {"seconds": 5}});
     let own_hook = json!({"exec": {"command": ["flush"]}});
     let mut pod = server();
-    add_container(&mut pod, json!({"lifecycle": {"preStop": own_hook}}));
     add_container(&mut pod, json!({"lifecycle": {"postStart": own_hook}}));
 
     let mut pod = patched(&pod);
@@ -47,9 +47,28 @@ fn containers_without_a_hook_get_the_sleep_and_the_grace_period_is_raised_once()
         .iter()
         .map(|it| &it["lifecycle"]["preStop"])
         .collect();
-    assert_eq!(hooks, [&sleep, &own_hook, &sleep, &sleep]);
-    assert_eq!(containers[2]["lifecycle"]["postStart"], own_hook);
+    assert_eq!(hooks, [&sleep; 3]);
+    assert_eq!(containers[1]["lifecycle"]["postStart"], own_hook);
     assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 35);
+}
+
+#[test]
+fn removal_keeps_what_a_later_webhook_has_set() {
+    let own_hook = json!({"exec": {"command": ["flush"]}});
+    let merged_hook = json!({"exec": {"command": ["flush"]}, "sleep": {"seconds": 5}});
+    for hook in [&own_hook, &merged_hook] {
+        let mut pod = patched(&server());
+        pod["spec"]["containers"][0]["lifecycle"]["preStop"] = hook.clone();
+        pod["spec"]["terminationGracePeriodSeconds"] = json!(120);
+
+        let pod = patched(&pod);
+        assert_eq!(
+            pod["spec"]["containers"][0]["lifecycle"]["preStop"],
+            own_hook
+        );
+        assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 120);
+        assert_eq!(pod["metadata"]["annotations"], json!({}));
+    }
 }
 
 #[test]
@@ -67,6 +86,7 @@ fn pod_that_has_a_hook_or_must_exit_promptly_is_unchanged() {
     let specs = [
         json!({"terminationGracePeriodSeconds": 9}),
         json!({"hostNetwork": true}),
+        json!({"containers": [{"image": "auto"}]}),
         json!({"resourceClaims": [{"name": "gpu"}]}),
         json!({"containers": [{"ports": [{"containerPort": 80, "hostPort": 80}]}]}),
         json!({"containers": [{"resources": {"limits": {"nvidia.com/gpu": "1"}}}]}),
@@ -82,11 +102,21 @@ fn pod_that_has_a_hook_or_must_exit_promptly_is_unchanged() {
 #[test]
 fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
     type Change = fn(&mut Scene);
-    let table: [(&str, Change, Option<u32>); 8] = [
+    let table: [(&str, Change, Option<u32>); 10] = [
         ("an ordinary server", |_| {}, Some(5)),
         (
             "disabled",
-            |scene| scene.settings().pre_stop_seconds = 0,
+            |scene| scene.settings().pre_stop_seconds = Some(0),
+            None,
+        ),
+        (
+            "the default policy",
+            |scene| scene.settings().consent = Consent::Default,
+            None,
+        ),
+        (
+            "a hook in the template",
+            |scene| scene.deployment.template.has_pre_stop_hook = true,
             None,
         ),
         (
@@ -108,6 +138,7 @@ fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
             "no surge under the default policy",
             |scene| {
                 scene.settings().consent = Consent::Default;
+                scene.settings().pre_stop_seconds = Some(5);
                 scene.deployment.strategy = Strategy::RollingUpdate {
                     max_surge: IntOrPercent::Int(0),
                     max_unavailable: IntOrPercent::Int(1),
@@ -133,7 +164,7 @@ fn workload_whose_slower_exit_could_do_harm_gets_no_sleep() {
 
         let settings = scene.settings().clone();
         assert_eq!(
-            seconds(&scene.workload(), &settings, scene.now),
+            sleep(&scene.workload(), &settings, scene.now).map(|sleep| sleep.seconds),
             expected,
             "{name}"
         );
@@ -177,7 +208,7 @@ fn pod_that_was_running_and_unready_at_a_failure_prevents_the_sleep() {
 
         let mut workload = scene.workload();
         workload.last_failure_at = case.failed_at.map(after);
-        let found = seconds(&workload, &settings, after(100));
+        let found = sleep(&workload, &settings, after(100)).map(|sleep| sleep.seconds);
         assert_eq!(found, case.expected, "{}", case.name);
     }
 }

@@ -1,6 +1,7 @@
 //! The properties of a pod template that affect a handover.
 
 use super::PodView;
+use super::hold::Mode;
 
 /// The properties of a workload's pod template. All have their default values if the template is unknown, as in a
 /// Rollout that uses `workloadRef`.
@@ -9,8 +10,9 @@ use super::PodView;
 pub struct TemplateView {
     /// A serving container has no `preStop` hook that sleeps, so it can stop serving as soon as the pod is deleted.
     pub lacks_pre_stop_hook: bool,
-    /// A serving container has a `preStop` hook that does not sleep, so Belay cannot add a sleep to it.
-    pub has_hook_without_sleep: bool,
+    /// A regular container has a `preStop` hook of any kind, so Belay must not change when the containers stop.
+    pub has_pre_stop_hook: bool,
+    pub has_readiness_gate: bool,
     /// The pod has no readiness probe, startup probe or readiness gate, so it is ready before it can serve.
     pub lacks_readiness_probe: bool,
     /// The pod can run only on one node, which the template specifies by name.
@@ -48,12 +50,27 @@ impl TemplateView {
         let mut active = pods.into_iter().filter(|pod| pod.is_active()).peekable();
         let has_pod = active.peek().is_some();
         if has_pod && active.all(|pod| pod.shutdown.has_added_sleep) {
-            return Self {
-                lacks_pre_stop_hook: self.has_hook_without_sleep,
-                ..self
-            };
+            return self.with_delayed_stop();
         }
         self
+    }
+
+    /// Returns the properties of pods that this method hands over. Detach removes a pod from its Services before it
+    /// stops, which has the effect of a sleep.
+    #[must_use]
+    pub fn handed_over_by(self, mode: Mode) -> Self {
+        if mode == Mode::Detach && !self.has_readiness_gate {
+            return self.with_delayed_stop();
+        }
+        self
+    }
+
+    /// Belay delays the stop only of a pod without a hook.
+    fn with_delayed_stop(self) -> Self {
+        Self {
+            lacks_pre_stop_hook: self.lacks_pre_stop_hook && self.has_pre_stop_hook,
+            ..self
+        }
     }
 
     /// Describes the properties that make a handover lose requests, each with its fix. `subject` is the pod or workload.
