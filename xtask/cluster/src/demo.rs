@@ -2,7 +2,7 @@
 //! failed requests.
 //!
 //! The demo prints what happens to the nodes, the pods and the drain. It succeeds only if requests fail without
-//! Belay, and none fail once the pod was created under the default policy.
+//! Belay, and none fail with it.
 
 mod narrator;
 mod requests;
@@ -52,23 +52,17 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
 
     environment.protect().await?;
 
-    println!("\n2. With Belay. The pod is older than Belay, so it has no preStop sleep yet.\n");
-    let first = run_drain(environment).await?;
-
-    println!("3. With Belay, and a pod to which the webhook added the sleep\n");
-    let second = run_drain(environment).await?;
-
+    println!("\n2. With Belay, and the same pod template\n");
+    let with_belay = run_drain(environment).await?;
+    ensure!(with_belay.held > 0, "Belay did not hold the eviction");
     ensure!(
-        first.held > 0 && second.held > 0,
-        "Belay did not hold the eviction in both drains"
+        with_belay.failed == 0,
+        "requests failed although Belay held the drain"
     );
-    ensure!(
-        first.failed < without_belay.failed && second.failed == 0,
-        "too many requests failed although Belay held the drains"
-    );
+
     println!(
-        "Failed requests: {} without Belay, {} in the first drain with it, and 0 in the next.",
-        without_belay.failed, first.failed
+        "Failed requests: {} without Belay, and {} with it.",
+        without_belay.failed, with_belay.failed
     );
     Ok(())
 }

@@ -128,7 +128,8 @@ impl Narrator {
     /// Reports what changed in the cluster since the last call.
     pub(super) fn report_changes(&mut self, state: &WorkloadState) {
         for pod in &state.pods {
-            let is_detached = pod.pod.labels().contains_key("belay.dev/detached");
+            let mut owners = pod.pod.owner_references().iter();
+            let is_detached = owners.any(|owner| owner.kind == "Deployment");
             if is_detached && self.detached_pods.insert(pod.name.clone()) {
                 let message = format!(
                     "detached {}: it keeps serving, and its ReplicaSet replaces it",
@@ -154,6 +155,10 @@ impl Narrator {
             }
             if current.ready && !previous.ready {
                 self.print_event(Actor::Cluster, &format!("{} is ready", pod.name));
+            }
+            if previous.ready && !current.ready && !current.terminating {
+                let message = format!("{} is not ready, so it leaves its Service", pod.name);
+                self.print_event(Actor::Cluster, &message);
             }
             if current.terminating && !previous.terminating {
                 self.print_event(Actor::Cluster, &format!("{} is terminating", pod.name));
