@@ -120,7 +120,6 @@ data:
         onFailure: Release
         maxDetachedPods: 10
         onBlocked: Release
-        preStopSeconds: 5
     consolidation:
       coverage: Cluster
       deadline: 1m
@@ -668,7 +667,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: ec4217e38c45760c343df5c0f666bc58b4e985e649443661bca44825d7b2cf15
+        checksum/config: d7e9ff715b461ca254e29d27954bdbec8464cbc48a1c07c47de9f9438b5d823c
         kubectl.kubernetes.io/default-container: controller
       labels:
         app.kubernetes.io/component: controller
@@ -824,7 +823,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: ec4217e38c45760c343df5c0f666bc58b4e985e649443661bca44825d7b2cf15
+        checksum/config: d7e9ff715b461ca254e29d27954bdbec8464cbc48a1c07c47de9f9438b5d823c
         kubectl.kubernetes.io/default-container: webhook
       labels:
         app.kubernetes.io/component: webhook
