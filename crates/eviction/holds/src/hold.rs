@@ -542,7 +542,8 @@ impl ProtectedEviction<'_> {
 
         let mut denial = Held::awaiting(self.workload, self.victim, &self.awaited(), deadline, now)
             .with_blocker(self.victim, unsupported, refusal, now);
-        denial.template = Some(deployment.template.of_pods([self.victim]));
+        let template = deployment.template.of_pods([self.victim]);
+        denial.template = Some(template.handed_over_by(self.settings.mode));
         self.append_notes(&mut denial.message);
         denial
     }

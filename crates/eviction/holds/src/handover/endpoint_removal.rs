@@ -80,7 +80,7 @@ pub(super) fn next_step(
 /// Returns whether the cache shows that the pod serves, and would stop immediately. A busy pod is not evicted yet.
 fn can_lose_requests(workload: &Workload<'_>, pod: &PodView) -> bool {
     let template = workload.deployment.template.of_pods([pod]);
-    pod.ready_since.is_some() && template.lacks_pre_stop_hook && !pod.is_busy
+    pod.ready_since.is_some() && template.needs_endpoint_removal() && !pod.is_busy
 }
 
 /// Returns the write that puts the pod back into its Services, if Belay has removed it.

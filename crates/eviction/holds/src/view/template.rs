@@ -55,11 +55,16 @@ impl TemplateView {
         self
     }
 
+    /// Returns whether a detached pod would stop immediately, and has nothing that removes it from its Services.
+    pub fn needs_endpoint_removal(self) -> bool {
+        self.lacks_pre_stop_hook && !self.has_pre_stop_hook && !self.has_readiness_gate
+    }
+
     /// Returns the properties of pods that this method hands over. Detach removes a pod from its Services before it
     /// stops, which has the effect of a sleep.
     #[must_use]
     pub fn handed_over_by(self, mode: Mode) -> Self {
-        if mode == Mode::Detach && !self.has_readiness_gate {
+        if mode == Mode::Detach && self.needs_endpoint_removal() {
             return self.with_delayed_stop();
         }
         self
