@@ -252,6 +252,17 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
+  # Removes that pod from its Services first, unless one has a Local traffic policy.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+  # Wakes a ReplicaSet that creates no replacement.
+  - apiGroups: [apps]
+    resources: [replicasets/status]
+    verbs: [patch]
   # A Scale handover changes the object that controls the replica count.
   - apiGroups: [argoproj.io]
     resources: [rollouts]
@@ -1141,6 +1152,35 @@ webhooks:
           operator: NotIn
           values: ["true"]
 ---
+# Source: belay/templates/admission/detached.yaml
+# A ReplicaSet that deletes a pod just as Belay detaches it never observes that deletion, and creates no pod for five
+# minutes. After a denial, it decides again without that pod.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: belay-detached
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.8.0
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
+  matchConditions:
+    - name: by-replicaset-controller
+      expression: request.userInfo.username == "system:serviceaccount:kube-system:replicaset-controller"
+  validations:
+    - expression: >-
+        !("belay.dev/detached-from" in oldObject.metadata.?annotations.orValue({}))
+        || !oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == "Deployment")
+      message: "Belay has detached this pod from its ReplicaSet, and removes it itself; no action is needed"
+      reason: Forbidden
+---
 # Source: belay/templates/admission/limits.yaml
 # RBAC grants permissions on whole objects. This policy restricts Belay's ServiceAccounts to the writes that Belay makes.
 # Every message starts with "Belay", by which the controller recognizes the policy of an earlier revision.
@@ -1174,6 +1214,9 @@ spec:
         apiVersions: [v1]
         resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
         operations: [UPDATE]
+      # Kubelets update pods/status often, so it is matched only if Belay can have permission for it.
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods/status], operations: [UPDATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [replicasets/status], operations: [UPDATE]}
   matchConditions:
     - name: by-belay
       expression: "request.userInfo.username in [\"system:serviceaccount:belay-system:belay-controller\",\"system:serviceaccount:belay-system:belay-cleanup\",\"system:serviceaccount:belay-system:belay-leftovers\",\"system:serviceaccount:belay-system:belay-webhook\"]"
@@ -1312,7 +1355,7 @@ spec:
     # the name of its Deployment.
     - name: detaches
       expression: >-
-        variables.mayStart && true && "belay.dev/detached" in variables.labelsAfter
+        variables.mayStart && true && "belay.dev/detached-from" in variables.annotationsAfter
         && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
         && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
         && set.name.startsWith(owner.name + "-")))
@@ -1322,6 +1365,32 @@ spec:
         && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
         && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
         && set.name.startsWith(owner.name + "-")))
+    # A detached pod leaves its Services. Belay sets its Ready condition to False, and reverts only that.
+    - name: conditionsBefore
+      expression: variables.statusBefore.?conditions.orValue([])
+    - name: isMadeUnreadyBefore
+      expression: >-
+        variables.conditionsBefore.exists(condition, condition.type == "Ready" && condition.status == "False"
+        && condition.?reason.orValue("") == "BelayHandover")
+    - name: isReadyBefore
+      expression: variables.conditionsBefore.exists(condition, condition.type == "Ready" && condition.status == "True")
+    - name: conditionsAfter
+      expression: variables.statusAfter.?conditions.orValue([])
+    - name: isMadeUnreadyAfter
+      expression: >-
+        variables.conditionsAfter.exists(condition, condition.type == "Ready" && condition.status == "False"
+        && condition.?reason.orValue("") == "BelayHandover")
+    - name: isReadyAfter
+      expression: variables.conditionsAfter.exists(condition, condition.type == "Ready" && condition.status == "True")
+    - name: setsReady
+      expression: >-
+        variables.isController && size(variables.conditionsAfter) == size(variables.conditionsBefore)
+        && variables.conditionsAfter.filter(condition, condition.type != "Ready")
+        == variables.conditionsBefore.filter(condition, condition.type != "Ready")
+        && (variables.isMadeUnreadyBefore && variables.isReadyAfter
+        || variables.isReadyBefore && variables.isMadeUnreadyAfter && variables.mayStart
+        && "belay.dev/detached-from" in variables.annotationsBefore
+        && variables.controllerBefore.exists(owner, owner.kind == "Deployment"))
   validations:
     # The keys of the CA's Secret are exempt, so that another tool's webhook cannot block the renewal of the CA.
     - expression: >-
@@ -1340,7 +1409,9 @@ spec:
     - expression: >-
         request.operation != "UPDATE" || variables.statusChanged.all(key,
         variables.resource == "pods/status" && key == "nominatedNodeName"
-        && (variables.isController || !(key in variables.statusAfter))
+        && (variables.isController && false || !(key in variables.statusAfter))
+        || variables.resource == "pods/status" && key == "conditions" && variables.setsReady
+        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter)
         || variables.resource == "evictions/status" && key == "responders"
         && variables.statusAfter.responders.filter(responder, responder.name != "belay.dev/hold")
         == variables.statusBefore.responders.filter(responder, responder.name != "belay.dev/hold"))
@@ -1541,6 +1612,22 @@ spec:
         !variables.isNamespace || !("belay.dev/protect" in variables.changed["label"])
         || variables.versions[0]["label"]["belay.dev/protect"] in ["true", "false"]
       message: "belay: the label belay.dev/protect has no effect unless its value is true, in lowercase"
+---
+# Source: belay/templates/admission/detached.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: belay-detached
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.8.0
+spec:
+  policyName: belay-detached
+  validationActions: [Deny]
 ---
 # Source: belay/templates/admission/limits.yaml
 apiVersion: admissionregistration.k8s.io/v1
