@@ -27,7 +27,7 @@ mod workloads;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use belay_busy_rules::Rule;
@@ -270,13 +270,20 @@ fn remove<V, K: Borrow<str> + Eq + Hash>(
 }
 
 /// Adds a value to a key's set, and creates the set if necessary.
-fn add_to_set<K: Eq + Hash, V: Ord>(sets: &mut HashMap<K, BTreeSet<V>>, key: K, value: V) {
+fn add_to_set<K: Eq + Hash, V: Ord>(
+    sets: &mut HashMap<K, BTreeSet<V>, impl BuildHasher>,
+    key: K,
+    value: V,
+) {
     sets.entry(key).or_default().insert(value);
 }
 
 /// Removes a value from a key's set, and removes the set if it becomes empty.
-fn remove_from_set<K, L, V, Q>(sets: &mut HashMap<K, BTreeSet<V>>, key: &L, value: &Q)
-where
+fn remove_from_set<K, L, V, Q>(
+    sets: &mut HashMap<K, BTreeSet<V>, impl BuildHasher>,
+    key: &L,
+    value: &Q,
+) where
     K: Borrow<L> + Eq + Hash,
     L: Eq + Hash + ?Sized,
     V: Borrow<Q> + Ord,

@@ -188,10 +188,11 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, affected: &mut Affec
         );
         state.remove_pod_from_node(&pod);
         unlink_pod_from_set(state, &pod, affected);
-    }
 
-    // A held pod may have left its ReplicaSet, so its workload cannot always be found through the ReplicaSet.
-    affected.add_workloads_in_handover(state, Some(namespace));
+        // A held pod may have left its ReplicaSet, so its workload cannot always be found through the ReplicaSet.
+        let hold = state.handover_hold(&pod);
+        affected.workloads.extend(hold.map(workload_of));
+    }
 }
 
 fn unlink_pod_from_set(state: &mut State, pod: &PodView, affected: &mut Affected) {

@@ -1,6 +1,7 @@
 //! Tests that the cache keeps no entries for deleted objects, after any sequence of events.
 
 mod autoscalers;
+mod changes;
 mod nodes;
 mod requests;
 mod stranded;
