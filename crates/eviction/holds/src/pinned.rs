@@ -11,6 +11,8 @@
 //!
 //! - `PinnedPodLast`: The pod can run only on its node, so it waits for the node's held and terminating pods. The
 //!   message names the pod that it is waiting for. To evict the pod now, annotate it with `belay.dev/handover=Off`.
+//! - `PlacementUnknown`: The API server is slow or failing, so Belay does not know yet whether the pod is pinned. Each
+//!   replica denies at most two requests within 10 seconds, and then allows the eviction with a warning.
 //! - `DaemonSetPodLast`: Cluster Autoscaler is removing the node, and a held pod may need this DaemonSet pod. The hold
 //!   ends once the held pods are terminating.
 
@@ -35,6 +37,12 @@ use belay_kube_rules::Moment;
 /// How long a pinned pod waits for pods that have no EvictionHold. A client that evicts one pod at a time, or only some
 /// pods, does not request their eviction until the pinned pod is gone.
 pub const UNREQUESTED_GRACE: Duration = Duration::from_secs(30);
+
+/// How many requests a replica denies while it reads a pod's placement. Most such pods are not pinned.
+const MAX_UNREAD_DENIALS: u8 = 2;
+
+/// How long after the first request those denials end. kubectl retries every five seconds.
+const UNREAD_GRACE: Duration = Duration::from_secs(10);
 
 /// Another pod on the node that can be awaited.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,7 +172,7 @@ pub fn is_recreated_after_drain(controller_kind: Option<&str>) -> bool {
     controller_kind.is_some_and(|kind| !matches!(kind, "DaemonSet" | "Node"))
 }
 
-/// A pod that can run only on a node that is being removed.
+/// A pod on a node that is being removed, and that may be the only node for the pod.
 #[derive(Clone, Copy, Debug)]
 pub struct PinnedPod<'a> {
     pub pod: &'a PodView,
@@ -175,12 +183,14 @@ pub struct PinnedPod<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PinnedHoldState {
     /// When the drain's first request arrived.
-    first: Timestamp,
+    first: Moment,
     /// Uptime at the first request of the drain, or at the last request that found a hold or a termination. A busy pod's
     /// handover starts only after its job, and has no EvictionHold until its next eviction request.
     grace_started: Duration,
     /// Uptime at the latest request.
     last: Duration,
+    /// The requests that were denied because the pod's placement was unknown.
+    unread_denials: u8,
 }
 
 impl PinnedHoldState {
@@ -196,9 +206,10 @@ impl PinnedHoldState {
             previous.filter(|memory| now.uptime.saturating_sub(memory.last) < abandon_after);
         let Some(mut memory) = current else {
             return Self {
-                first: now.wall,
+                first: now,
                 grace_started: now.uptime,
                 last: now.uptime,
+                unread_denials: 0,
             };
         };
 
@@ -230,13 +241,46 @@ pub fn decide(
     let memory = PinnedHoldState::updated(memory, rules, neighbors, now);
     let is_grace_over = now.uptime.saturating_sub(memory.grace_started) >= UNREQUESTED_GRACE;
 
-    let held = match deadline(request, pinned, neighbors, memory.first) {
+    let held = match deadline(request, pinned, neighbors, memory.first.wall) {
         Some(deadline) if now.wall < deadline && !is_grace_over => {
             denial(pinned.pod, neighbors, deadline, now.wall)
         }
         _ => None,
     };
     Decision { held, memory }
+}
+
+/// Limits the `decision` for a pod that was only assumed to be pinned, because its placement has not been read. The pod
+/// waits for the read, and never for its neighbors, so it cannot be part of a cycle.
+///
+/// `is_counted` is false for a repeated review of one request.
+pub fn limit_to_read(pod: &PodView, decision: Decision, is_counted: bool, now: Moment) -> Decision {
+    let Decision { held, mut memory } = decision;
+    let waited = now.uptime.saturating_sub(memory.first.uptime);
+    let is_over = memory.unread_denials >= MAX_UNREAD_DENIALS || waited >= UNREAD_GRACE;
+    let (Some(if_pinned), false) = (held, is_over) else {
+        return Decision { held: None, memory };
+    };
+
+    if is_counted {
+        memory.unread_denials += 1;
+    }
+    let grace_end = memory.first.wall.saturating_add(UNREAD_GRACE);
+    let deadline = if_pinned.deadline.min(grace_end.unwrap_or(Timestamp::MAX));
+    let awaited = "Belay has not read the pod's node selector and volumes yet, which decide when the pod is evicted; \
+                   waiting for the API server";
+    let held = Held::with_message(
+        pod,
+        "PlacementUnknown",
+        awaited.to_owned(),
+        None,
+        deadline,
+        now.wall,
+    );
+    Decision {
+        held: Some(held),
+        memory,
+    }
 }
 
 /// Returns the latest deadline of the neighbors, limited by the node's termination. Returns `None` if there are no

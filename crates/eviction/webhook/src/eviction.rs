@@ -84,8 +84,15 @@ async fn answer_after(
     let is_policy_unseen =
         unseen_policy::is_cache_behind(handlers, settings, request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, settings, request, live().as_ref()).await;
-    let pinned_check =
-        pinned::hold_if_pinned(handlers, settings, request, &by_rule, live().as_ref()).await;
+    let pinned_check = pinned::hold_if_pinned(
+        handlers,
+        entry == Entry::First,
+        settings,
+        request,
+        &by_rule,
+        live().as_ref(),
+    )
+    .await;
     let (pinned_hold, pinned_warning) = hold_or_warning(pinned_check);
 
     let outcome = eviction::decide(by_rule, || match pinned_hold {

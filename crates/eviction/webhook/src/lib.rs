@@ -58,6 +58,7 @@ use belay_client::watch::discovery::Resources;
 use belay_config::RuleSelector;
 use belay_metrics::Metrics;
 use memory::PodMemory;
+pub use pinned::PlacementReads;
 use recorder::Recorder;
 use review::{AdmissionResponse, Request, Review};
 
@@ -93,7 +94,9 @@ pub struct Handlers {
     /// In-memory state of pods held because the cache was stale.
     pub stale_pods: PodMemory<memory::StaleSince>,
     /// In-memory state of pods that were checked for being pinned to their node.
-    pub pinned_pods: PodMemory<memory::PinnedState>,
+    pub pinned_pods: Arc<PodMemory<memory::PinnedState>>,
+    /// The reads in progress that fill `pinned_pods`.
+    pub placement_reads: PlacementReads,
     /// The retry rate of each eviction client for each held pod.
     pub paces: PodMemory<belay_holds::evictors::pace::Pace>,
     /// The selectors of each busy rule.
@@ -126,7 +129,8 @@ impl Handlers {
             victims: PodMemory::default(),
             busy_victims: PodMemory::default(),
             stale_pods: PodMemory::default(),
-            pinned_pods: PodMemory::default(),
+            pinned_pods: Arc::default(),
+            placement_reads: PlacementReads::default(),
             paces: PodMemory::default(),
             rule_selectors: Arc::default(),
             live: None,

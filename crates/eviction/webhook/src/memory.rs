@@ -52,7 +52,7 @@ impl Aged for StaleSince {
 }
 
 /// The placement of a pod whose node had other holds, and the state of its own hold if it is pinned.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct PinnedState {
     /// `None` until a read has succeeded.
     pub placement: Option<Placement>,

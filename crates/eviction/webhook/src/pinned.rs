@@ -2,6 +2,8 @@
 //!
 //! The checks run from cheapest to most expensive. The API server is called only if the pod has a neighbor to wait for.
 
+mod state;
+
 use belay_busy_rules::eviction as busy_eviction;
 use belay_busy_rules::eviction::ReadSource;
 use belay_cache::index::{LeavingPod, PodKey};
@@ -22,13 +24,16 @@ use tokio::time::Instant;
 
 use super::Handlers;
 use super::memory::PinnedState;
+use state::PinnedStates;
+pub use state::PlacementReads;
 
-/// Returns a hold if the pod has a neighbor to wait for, and is pinned or its placement is temporarily unreadable.
+/// Returns a hold if the pod has a neighbor to wait for, and is pinned. While its placement is being read, the hold is brief.
 ///
-/// If Belay cannot read the pod's node, or lacks a permission to read a placement that it does not know yet, the pod is
-/// not held, and the error is a warning for the eviction client.
+/// If Belay cannot read the pod's node, or does not learn its placement in time, the pod is not held, and the error is a
+/// warning for the eviction client.
 pub(super) async fn hold_if_pinned(
     handlers: &Handlers,
+    is_first_entry: bool,
     settings: &Settings,
     request: &hold::Request<'_>,
     by_rule: &BusyRuleResult,
@@ -45,6 +50,8 @@ pub(super) async fn hold_if_pinned(
         handlers,
         settings,
         request,
+        is_first_entry,
+        states: PinnedStates::new(handlers, settings.rules.abandon_after.unsigned_abs()),
         reader,
         started: Instant::now(),
     };
@@ -76,6 +83,9 @@ struct PinnedCheck<'a> {
     handlers: &'a Handlers,
     settings: &'a Settings,
     request: &'a hold::Request<'a>,
+    /// The standby entries review the same request, so only the first entry counts it as a retry.
+    is_first_entry: bool,
+    states: PinnedStates,
     reader: &'a LiveReader,
     started: Instant,
 }
@@ -100,46 +110,64 @@ impl PinnedCheck<'_> {
             return Ok(None);
         }
 
-        // kubectl evicts right after it cordons, so the cache may not show the node's removal yet.
         let removal = match removal {
-            Some(cached) => cached,
-            None => match self.live().read_removal(&pod, &self.settings.signals).await {
-                Ok(Some(removal)) => removal,
-                Ok(None) => return Ok(None),
-                Err(problem) => return Err(report_failure(&pod, &problem)),
-            },
+            Some(cached) => Some(cached),
+            None => self.read_removal(&pod).await?,
         };
-
-        // Read even a pod that is known to be pinned, because a user can opt it out. A failure must not end its hold.
-        let known = candidate.known_placement;
-        let placement = match self.live().read_placement(&pod, known).await {
-            Ok(None) => return Ok(None),
-            Ok(read) => read,
-            Err(ReadError::Denied(problem)) if known.is_none() => {
-                return Err(report_failure(&pod, &problem));
-            }
-            Err(ReadError::Denied(problem) | ReadError::Unavailable(problem)) => {
-                tracing::debug!(
-                    %namespace,
-                    pod = %name,
-                    %problem,
-                    "failed to read the placement of a pod; holding the pod"
-                );
-                known
-            }
+        let Some(removal) = removal else {
+            return Ok(None);
         };
-
-        // A pod whose placement is unknown waits too. An eviction cannot be undone, and the drain is waiting anyway.
-        let awaited = match placement {
-            Some(Placement::Free) => Vec::new(),
-            Some(Placement::Pinned) | None => self.awaited_neighbors(candidate, neighbors).await,
-        };
-
         let pinned_pod = PinnedPod {
             pod: &pod,
             removal: &removal,
         };
-        Ok(self.decide(&pinned_pod, &awaited, placement))
+
+        // Read even a pod that is known to be pinned, because a user can opt it out. A failure must not end its hold.
+        let known = candidate.known_placement;
+        match (self.read_placement(&pod, known).await, known) {
+            (Ok(Placement::Free), _) => Ok(None),
+            (Ok(Placement::Pinned), _) | (Err(_), Some(_)) => {
+                let awaited = self.awaited_neighbors(candidate, neighbors).await;
+                Ok(self.decide(&pinned_pod, &awaited, true))
+            }
+            (Err(ReadError::Denied(problem)), None) => Err(report_failure(&pod, &problem)),
+            (Err(ReadError::Unavailable(problem)), None) => {
+                let held = self.decide(&pinned_pod, &neighbors, false);
+                held.map(Some).ok_or_else(|| report_failure(&pod, &problem))
+            }
+        }
+    }
+
+    /// Reads whether the pod's node is being removed. kubectl evicts right after it cordons, so the cache can be behind.
+    async fn read_removal(&self, pod: &PodView) -> Result<Option<NodeRemoval>, String> {
+        let problem = match self.live().read_removal(pod, &self.settings.signals).await {
+            Ok(removal) => return Ok(removal),
+            Err(problem) => problem,
+        };
+
+        // The cache can have caught up during a slow read.
+        let index = &self.handlers.index;
+        let cached = index.possibly_pinned_pod(&pod.namespace, &pod.name);
+        match cached.and_then(|cached| cached.removal) {
+            Some(removal) => Ok(Some(removal)),
+            None => Err(report_failure(pod, &problem)),
+        }
+    }
+
+    /// Waits for a pod's placement while the request has time. Except in a dry run, the read then continues, and its
+    /// result is stored.
+    async fn read_placement(
+        &self,
+        pod: &PodView,
+        known: Option<Placement>,
+    ) -> Result<Placement, ReadError> {
+        let live = self.live();
+        if self.request.dry_run {
+            return live.read_placement(pod, known).await;
+        }
+
+        let read = self.states.read(self.reader, pod, known);
+        live.in_time(read).await.map_err(ReadError::Unavailable)?
     }
 
     /// Returns a reader with the time that remains for this request's reads.
@@ -168,7 +196,7 @@ impl PinnedCheck<'_> {
                 ClientOrder::WithoutDaemons | ClientOrder::ByGroup => return None,
             }
         } else {
-            self.remembered_placement(pod)
+            self.states.get(&pod.uid).placement
         };
 
         let last_pod = handlers.index.with_eviction_facts(
@@ -190,17 +218,6 @@ impl PinnedCheck<'_> {
             client_order,
             known_placement,
         })
-    }
-
-    /// Returns the placement that was read during this drain. Nodes can have been added or removed since an earlier
-    /// one.
-    fn remembered_placement(&self, pod: &PodView) -> Option<Placement> {
-        let state = self.handlers.pinned_pods.lock().get(&pod.uid)?;
-        let age = self.handlers.clock.now().uptime.saturating_sub(state.last);
-        if age >= self.settings.rules.abandon_after.unsigned_abs() {
-            return None;
-        }
-        state.placement
     }
 
     /// Returns the node's other pods that a policy or a busy rule holds or would hold. If `is_node_removed` and Belay
@@ -250,50 +267,25 @@ impl PinnedCheck<'_> {
         for other in neighbors {
             let waits_even_if_pinned = candidate.waits_for(&other, true);
             let has_reason_to_wait = awaited.iter().any(AwaitedNeighbor::has_started);
-            if waits_even_if_pinned || (!has_reason_to_wait && !self.is_pinned(&other.pod).await) {
+            if waits_even_if_pinned || (!has_reason_to_wait && self.is_free(&other.pod).await) {
                 awaited.push(other);
             }
         }
         awaited
     }
 
-    /// Returns whether a neighbor is known to be pinned, and remembers a placement that it reads, except in a dry run.
-    /// A failed read returns `false`. Waiting for that neighbor is safe, because the wait has a deadline.
-    async fn is_pinned(&self, pod: &PodView) -> bool {
-        let handlers = self.handlers;
-        let cached = handlers
-            .index
-            .possibly_pinned_pod(&pod.namespace, &pod.name);
+    /// Returns whether a neighbor is known not to be pinned. Any other neighbor may be waiting for this pod.
+    async fn is_free(&self, pod: &PodView) -> bool {
+        let index = &self.handlers.index;
+        let cached = index.possibly_pinned_pod(&pod.namespace, &pod.name);
         if cached.is_none() {
-            return false;
-        }
-        if let Some(remembered) = self.remembered_placement(pod) {
-            return remembered == Placement::Pinned;
+            return true;
         }
 
-        let placement = match self.live().read_placement(pod, None).await {
-            Ok(placement) => placement,
-            Err(error) => {
-                tracing::debug!(
-                    namespace = %pod.namespace,
-                    pod = %pod.name,
-                    ?error,
-                    "failed to read the placement of a neighbor"
-                );
-                None
-            }
-        };
-
-        if !self.request.dry_run {
-            let mut states = handlers.pinned_pods.lock();
-            let state = PinnedState {
-                placement,
-                memory: states.get(&pod.uid).and_then(|state| state.memory),
-                last: handlers.clock.now().uptime,
-            };
-            states.put(&pod.uid, state);
+        match self.states.get(&pod.uid).placement {
+            Some(remembered) => remembered == Placement::Free,
+            None => self.read_placement(pod, None).await == Ok(Placement::Free),
         }
-        placement == Some(Placement::Pinned)
     }
 
     /// Decides the hold, and stores the resulting state unless the request is a dry run.
@@ -301,24 +293,26 @@ impl PinnedCheck<'_> {
         &self,
         pinned_pod: &PinnedPod<'_>,
         awaited: &[AwaitedNeighbor],
-        placement: Option<Placement>,
+        is_placement_known: bool,
     ) -> Option<Held> {
-        let uid = &pinned_pod.pod.uid;
+        let pod = pinned_pod.pod;
         let rules = &self.settings.rules;
         let now = self.handlers.clock.now();
-        let mut states = self.handlers.pinned_pods.lock();
-        let memory = states.get(uid).and_then(|state| state.memory);
-        let decision = pinned::decide(self.request, rules, pinned_pod, awaited, memory, now);
+        let decide = |state: &mut PinnedState| {
+            let mut decision =
+                pinned::decide(self.request, rules, pinned_pod, awaited, state.memory, now);
+            if !is_placement_known {
+                decision = pinned::limit_to_read(pod, decision, self.is_first_entry, now);
+            }
+            state.memory = Some(decision.memory);
+            decision.held
+        };
 
-        if !self.request.dry_run {
-            let state = PinnedState {
-                placement,
-                memory: Some(decision.memory),
-                last: now.uptime,
-            };
-            states.put(uid, state);
+        if self.request.dry_run {
+            decide(&mut self.states.get(&pod.uid))
+        } else {
+            self.states.update(&pod.uid, decide)
         }
-        decision.held
     }
 }
 

@@ -84,6 +84,17 @@ impl State {
         }
     }
 
+    /// Returns whether a pod with the same template, and so with the same selectors and claims, is ready on another node.
+    fn has_sibling_elsewhere(&self, pod: &PodView) -> bool {
+        let Some(set) = &pod.replica_set else {
+            return false;
+        };
+        let names = self.pods_by_set.get(set).into_iter().flatten();
+        names
+            .filter_map(|name| get(&self.pods, &pod.namespace, name))
+            .any(|sibling| sibling.ready_since.is_some() && sibling.node != pod.node)
+    }
+
     /// Returns the holds of pods on a node, except those that were abandoned or completed before its current drain.
     fn holds_in_drain(&self, node: &str, now: Timestamp) -> impl Iterator<Item = &HoldView> {
         let removal = self.node_removals.get(node);
@@ -120,12 +131,15 @@ impl State {
 }
 
 impl Index {
-    /// Returns the pod, unless it is not cached, has no node, has opted out, or has a template that cannot be pinned.
+    /// Returns the pod, unless it is not cached, has no node, has opted out, or the cache shows that it is not pinned.
     pub fn possibly_pinned_pod(&self, namespace: &str, name: &str) -> Option<LeavingPod> {
         let state = self.state.read();
         let pod = get(&state.pods, namespace, name)?;
         let node = pod.node.as_deref()?;
         if state.ignored_namespaces.contains(namespace) || state.is_exempt(pod) {
+            return None;
+        }
+        if state.has_sibling_elsewhere(pod) {
             return None;
         }
 

@@ -13,7 +13,8 @@ use crate::project;
 /// Where a pod's replacement can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
-    /// On another node, or the pod has no replacement that would wait for the node.
+    /// On another node. Also applies to a pod that has opted out, no longer exists, or has no replacement that would
+    /// wait for the node.
     Free,
     /// Only on the pod's node.
     Pinned,
@@ -29,13 +30,12 @@ pub enum ReadError {
 }
 
 impl LiveReader {
-    /// Reads a pod, and its claims and volumes unless its placement is `known`. Returns `None` if the pod has opted out
-    /// or no longer exists.
+    /// Reads a pod, and its claims and volumes unless its placement is `known`.
     pub fn read_placement<'a>(
         &'a self,
         pod: &'a PodView,
         known: Option<Placement>,
-    ) -> BoxFuture<'a, Result<Option<Placement>, ReadError>> {
+    ) -> BoxFuture<'a, Result<Placement, ReadError>> {
         Box::pin(async move {
             // A denial is wrapped in `Ok`, because `read_in_time` reduces every error to a message.
             let read = self.read_in_time(|reader| async move {
@@ -55,21 +55,21 @@ async fn current_placement(
     client: &Client,
     pod: &PodView,
     known: Option<Placement>,
-) -> kube::Result<Option<Placement>> {
+) -> kube::Result<Placement> {
     let pods = Api::<PodPlacement>::namespaced(client.clone(), &pod.namespace);
     let Some(live) = pods.get_opt(&pod.name).await? else {
-        return Ok(None);
+        return Ok(Placement::Free);
     };
 
     let is_same_pod = live.metadata.uid.as_deref() == Some(&*pod.uid);
     if !is_same_pod || is_opted_out(project::annotation(&live.metadata, HANDOVER_ANNOTATION)) {
-        return Ok(None);
+        return Ok(Placement::Free);
     }
 
-    if known.is_some() {
+    if let Some(known) = known {
         return Ok(known);
     }
-    placement(client, &pod.namespace, live).await.map(Some)
+    placement(client, &pod.namespace, live).await
 }
 
 async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube::Result<Placement> {

@@ -119,6 +119,15 @@ impl LiveReader {
         }
     }
 
+    /// Returns a reader with this timeout, for a read that outlives its request.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..self.clone()
+        }
+    }
+
     /// Returns a reader whose timeout is longer than any test, so that tests do not depend on timing.
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
@@ -157,15 +166,19 @@ impl LiveReader {
     where
         F: Future<Output = kube::Result<T>>,
     {
+        let result = self.in_time(self.first_response(&read)).await?;
+        result.map_err(|error| describe(&error))
+    }
+
+    /// Waits for a read within the reader's timeout. The error is a message for users.
+    pub async fn in_time<T>(&self, read: impl Future<Output = T>) -> Result<T, String> {
         // An expired timer still yields once, and a starved process can then miss the request's own deadline.
         if self.timeout.is_zero() {
             return Err(TIMEOUT_MESSAGE.to_owned());
         }
 
-        match tokio::time::timeout(self.timeout, self.first_response(&read)).await {
-            Ok(result) => result.map_err(|error| describe(&error)),
-            Err(_) => Err(TIMEOUT_MESSAGE.to_owned()),
-        }
+        let result = tokio::time::timeout(self.timeout, read).await;
+        result.map_err(|_| TIMEOUT_MESSAGE.to_owned())
     }
 
     /// Calls `read` with the pooled connection. If the reader has a fallback client, calls `read` again with a new

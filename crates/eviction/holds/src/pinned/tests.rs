@@ -265,6 +265,55 @@ fn hold_ends_with_the_other_holds() {
 }
 
 #[test]
+fn unknown_placement_is_denied_at_most_twice_and_for_ten_seconds() {
+    struct Case {
+        name: &'static str,
+        is_counted: bool,
+        seconds: [u32; 4],
+        denials: [bool; 4],
+    }
+    let cases = [
+        Case {
+            name: "rapid retries",
+            is_counted: true,
+            seconds: [0, 1, 2, 3],
+            denials: [true, true, false, false],
+        },
+        Case {
+            name: "only standby entries reach the replica",
+            is_counted: false,
+            seconds: [0, 1, 9, 10],
+            denials: [true, true, true, false],
+        },
+        Case {
+            name: "a later drain",
+            is_counted: true,
+            seconds: [0, 5, 10, 400],
+            denials: [true, true, false, true],
+        },
+    ];
+    let pod = pod("db-0", OLD, "node-1");
+    let pinned = PinnedPod {
+        pod: &pod,
+        removal: &cordoned_long_ago(),
+    };
+    let neighbors = [neighbor("web", true, 600)];
+
+    for case in cases {
+        let mut memory = None;
+        let denials = case.seconds.map(|second| {
+            let now = at(second);
+            let rules = Rules::default();
+            let if_pinned = decide(&REQUEST, &rules, &pinned, &neighbors, memory, now);
+            let decision = limit_to_read(&pod, if_pinned, case.is_counted, now);
+            memory = Some(decision.memory);
+            decision.held.is_some()
+        });
+        assert_eq!(denials, case.denials, "{}", case.name);
+    }
+}
+
+#[test]
 fn terminating_node_leaves_the_pod_its_grace_period() {
     let open = &[neighbor("web", true, 600)][..];
     let spot = NodeRemoval {

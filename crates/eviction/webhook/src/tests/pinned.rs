@@ -15,6 +15,7 @@ const NODE: &str = "GET /api/v1/nodes/node-1";
 const VOLUME: &str = "GET /api/v1/persistentvolumes/disk";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const HELD: &str = "Hold PinnedPodLast";
+const UNKNOWN: &str = "Hold PlacementUnknown";
 const ALLOWED: &str = "Allow NotProtected";
 
 /// Returns a StatefulSet's pod on `node-1` that mounts the claim `data`, with this merge patch.
@@ -78,6 +79,7 @@ impl Drain {
             "GET /api/v1/namespaces/default/pods/db-1" => Reply::Json(database(
                 &json!({"metadata": {"name": "db-1", "uid": "db-1"}}),
             )),
+            "GET /api/v1/namespaces/default/pods/unread" => Reply::Status(429, "too many requests"),
             CLAIM => Reply::Json(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "metadata": {"name": "data"}, "spec": {"volumeName": "disk"}})),
             NODE => Reply::Json(
@@ -123,6 +125,36 @@ impl Drain {
 
     async fn evict(&self) -> (String, Value) {
         self.webhook.evict(&EVICTION.replace(NAME, "db-0")).await
+    }
+
+    /// Returns the cause of the denial if the request has no time left for reads.
+    fn evict_with_slow_reads(&self, entry: eviction::Entry) -> Option<&'static str> {
+        let body = EVICTION.replace(NAME, "db-0");
+        let request = Review::parse(body.as_bytes()).unwrap().request.unwrap();
+        let answer = eviction::answer_from_cache(&self.webhook.handlers, &request, entry).unwrap();
+        answer.denial.map(|denial| denial.cause)
+    }
+
+    /// Waits until the replica knows the placement of the pod with this UID.
+    async fn placement_is_read(&self, uid: &str) {
+        let states = &self.webhook.handlers.pinned_pods;
+        let is_read = || {
+            let state = states.lock().get(uid);
+            state.is_some_and(|state| state.placement.is_some())
+        };
+        let read = async {
+            while !is_read() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), read)
+            .await
+            .expect("the placement was never read");
+    }
+
+    fn cache_pod(&self, patch: &Value) {
+        let pod = serde_json::from_value(database(patch)).unwrap();
+        self.sink().apply(project::pod(&pod, false));
     }
 
     fn take_reads(&self) -> Vec<String> {
@@ -294,9 +326,96 @@ async fn held_pod_stays_held_if_a_read_fails_and_is_released_by_an_opt_out() {
 async fn pod_is_held_until_a_read_shows_that_it_is_not_pinned() {
     let drain = Drain::new("", database(&json!({})), volume(&[])).await;
     *drain.live_pod.lock() = Reply::Status(500, "etcdserver: request timed out");
-    assert_eq!(drain.evict().await.0, HELD);
+    assert_eq!(drain.evict().await.0, UNKNOWN);
     *drain.live_pod.lock() = Reply::Json(database(&json!({})));
     assert_eq!(drain.evict().await.0, ALLOWED);
+}
+
+#[tokio::test]
+async fn unread_placement_is_denied_twice_and_is_not_reported_as_pinned() {
+    let drain = Drain::with_local_volume().await;
+    *drain.live_pod.lock() = Reply::Status(429, "too many requests");
+    for _ in 0..2 {
+        let (decision, response) = drain.evict().await;
+        let message = message(&response);
+        assert_eq!(decision, UNKNOWN);
+        assert!(
+            message.contains("has not read") && !message.contains("can run only"),
+            "{message}"
+        );
+    }
+
+    let (decision, response) = drain.evict().await;
+    let warning = response["warnings"][0].as_str().unwrap();
+    assert_eq!(decision, ALLOWED);
+    assert!(
+        warning.contains("not evicted last") && warning.contains("too many requests"),
+        "{warning}"
+    );
+}
+
+#[tokio::test]
+async fn slow_read_finishes_between_retries() {
+    for (volume, expected) in [(local_volume(), Some("PinnedPodLast")), (volume(&[]), None)] {
+        let drain = Drain::new("", database(&json!({})), volume).await;
+        // The standby entries receive the same request, so they use up no retry.
+        for entry in [
+            eviction::Entry::Standby,
+            eviction::Entry::Standby,
+            eviction::Entry::First,
+        ] {
+            assert_eq!(drain.evict_with_slow_reads(entry), Some("PlacementUnknown"));
+        }
+
+        drain.placement_is_read("db").await;
+        let reads = drain.take_reads();
+        assert_eq!(reads.iter().filter(|read| *read == POD).count(), 1);
+        for _ in 0..5 {
+            assert_eq!(
+                drain.evict_with_slow_reads(eviction::Entry::First),
+                expected
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn pinned_pod_waits_for_a_neighbor_of_unknown_placement_only_during_its_handover() {
+    let in_minutes = |minutes| Clock::wall() + jiff::SignedDuration::from_mins(minutes);
+    let drain = Drain::with_local_volume().await;
+    drain.cache_pod(
+        &json!({"metadata": {"name": "unread", "uid": "unread", "deletionTimestamp": in_minutes(9)}}),
+    );
+    assert_eq!(drain.evict().await.0, HELD);
+
+    let handed_over = serde_json::from_value(database(&json!({"metadata": {"name": NAME}})));
+    drain
+        .sink()
+        .delete(project::pod(&handed_over.unwrap(), false));
+    drain.webhook.cache_handover_hold_with(
+        &json!({"phase": "Completed", "outcome": "HandedOver", "deadline": in_minutes(9)}),
+    );
+    assert_eq!(drain.evict().await.0, ALLOWED);
+}
+
+#[tokio::test]
+async fn pod_with_a_ready_sibling_on_another_node_needs_no_placement_read() {
+    let owners = json!([controller("apps/v1", "ReplicaSet", "db-1a", "db-set")]);
+    for (node, ready, expected) in [
+        ("node-2", "True", ALLOWED),
+        ("node-2", "False", UNKNOWN),
+        ("node-1", "True", UNKNOWN),
+    ] {
+        let pod = database(&json!({"metadata": {"ownerReferences": owners}}));
+        let drain = Drain::new("", pod, volume(&[])).await;
+        *drain.live_pod.lock() = Reply::Status(429, "too many requests");
+        drain.cache_pod(&json!({
+            "metadata": {"name": "db-1", "uid": "db-1", "ownerReferences": owners},
+            "spec": {"nodeName": node},
+            "status": {"conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": ago(59)}]},
+        }));
+        assert_eq!(drain.evict().await.0, expected, "{node} {ready}");
+    }
 }
 
 #[tokio::test]
