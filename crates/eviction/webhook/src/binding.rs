@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use crate::limits;
+
 /// Maximum number of concurrent pod reads. A scheduler binds a few hundred pods per second, and a read takes milliseconds.
 pub const MAX_CONCURRENT_READS: usize = 64;
 
@@ -18,10 +20,11 @@ pub struct Binding<'a> {
 }
 
 impl Binding<'_> {
-    /// Returns the name of the node, or `None` if the target is of another kind.
+    /// Returns the name of the node, or `None` if the target is of another kind or has an impossible name.
     pub fn node(&self) -> Option<&str> {
         let is_node = matches!(self.target.kind.as_deref(), None | Some("" | "Node"));
-        is_node.then_some(&*self.target.name)
+        let name = &*self.target.name;
+        (is_node && limits::is_name(name)).then_some(name)
     }
 }
 

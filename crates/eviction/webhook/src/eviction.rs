@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::memory::PodMemoryGuard;
 use super::review::{AdmissionResponse, Denial, Eviction, Request};
-use super::{Handlers, pinned, stale_cache, unseen_policy};
+use super::{Handlers, limits, pinned, stale_cache, unseen_policy};
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cache::settings::Settings;
@@ -138,11 +138,13 @@ fn hold_request<'a>(request: &'a Request<'_>, eviction: &'a Eviction<'_>) -> hol
         .name
         .as_deref()
         .or(meta.and_then(|meta| meta.name.as_deref()))
+        .filter(|name| limits::is_name(name))
         .unwrap_or_default();
     let namespace = request
         .namespace
         .as_deref()
         .or(meta.and_then(|meta| meta.namespace.as_deref()))
+        .filter(|namespace| limits::is_name(namespace))
         .unwrap_or_default();
 
     hold::Request {

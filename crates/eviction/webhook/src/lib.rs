@@ -11,6 +11,7 @@ pub mod binding;
 pub mod canary;
 pub mod eviction;
 pub mod leaf;
+mod limits;
 pub mod memory;
 mod pinned;
 pub mod pods;
@@ -43,6 +44,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
@@ -57,6 +59,7 @@ use belay_client::watch::Health;
 use belay_client::watch::discovery::Resources;
 use belay_config::RuleSelector;
 use belay_metrics::Metrics;
+use limits::ReviewMemory;
 use memory::PodMemory;
 pub use pinned::PlacementReads;
 use recorder::Recorder;
@@ -99,6 +102,8 @@ pub struct Handlers {
     pub placement_reads: PlacementReads,
     /// The retry rate of each eviction client for each held pod.
     pub paces: PodMemory<belay_holds::evictors::pace::Pace>,
+    /// The memory that expensive reviews share.
+    pub review_memory: ReviewMemory,
     /// The selectors of each busy rule.
     pub rule_selectors: Arc<Vec<RuleSelector>>,
     /// Reads objects directly from the API server. `None` if there is no API server.
@@ -132,6 +137,7 @@ impl Handlers {
             pinned_pods: Arc::default(),
             placement_reads: PlacementReads::default(),
             paces: PodMemory::default(),
+            review_memory: ReviewMemory::default(),
             rule_selectors: Arc::default(),
             live: None,
             resources: Resources::default(),
@@ -243,6 +249,10 @@ impl Endpoint {
     }
 
     async fn answer(&self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
+        if request.exceeds_limits() {
+            return allow_unchecked("the request exceeds the webhook's size limits");
+        }
+
         match self {
             Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
             Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
@@ -317,6 +327,8 @@ impl Route {
             return bad_request("the content type must be application/json");
         }
 
+        let _memory = self.handlers.review_memory.reserve(body).await;
+
         // The object of the pods endpoint is parsed in the same pass as its review. Other handlers parse their own.
         if matches!(self.endpoint, Endpoint::Pods)
             && let Some(review) = Review::parse_with_object(body)
@@ -371,11 +383,16 @@ impl<S: Sync> FromRequestParts<S> for IsJson {
 /// Returns the handler for reviews to which the router did not respond. It decides an eviction from the cache, unless
 /// the eviction handler panicked or the cache has not synced. Any other review [fails open](fail_open).
 pub fn fallback(handlers: Arc<Handlers>) -> impl Fn(Unserved<'_>) -> Response + Send + Sync {
-    move |unserved| evict_from_cache(&handlers, unserved).unwrap_or_else(|| fail_open(unserved))
+    // The fallback cannot wait for a share of the memory, and many large reviews can time out together.
+    let large_review = Mutex::new(());
+    move |unserved| {
+        let _turn = (unserved.body.len() > LARGE_BODY).then(|| large_review.lock());
+        evict_from_cache(&handlers, unserved).unwrap_or_else(|| fail_open(unserved))
+    }
 }
 
-/// Decides an unserved eviction from the cache. Returns `None` for any other request, after a panic, or if the cache
-/// has not synced.
+/// Decides an unserved eviction from the cache. Returns `None` for any other request, for one above the limits, after a
+/// panic, or if the cache has not synced.
 fn evict_from_cache(handlers: &Handlers, unserved: Unserved<'_>) -> Option<Response> {
     if unserved.reason == UnservedReason::Panicked || !is_json(unserved.content_type) {
         return None;
@@ -388,6 +405,9 @@ fn evict_from_cache(handlers: &Handlers, unserved: Unserved<'_>) -> Option<Respo
 
     let review = Review::parse(unserved.body).ok()?;
     let request = review.request.as_ref()?;
+    if request.exceeds_limits() {
+        return None;
+    }
     let answer = eviction::answer_from_cache(handlers, request, entry)?;
     Some(reply(&answer, review.api_version.as_deref(), &request.uid))
 }
@@ -411,13 +431,24 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
         UnservedReason::Panicked => "internal error (see the webhook's logs)",
         UnservedReason::TimedOut => "the webhook timed out",
     };
-    let warning = format!("belay: {reason}; request allowed without checks");
-    let answer = AdmissionResponse::allow_with_warning(warning);
+    let answer = allow_unchecked(reason);
     reply(&answer, review.api_version.as_deref(), &request.uid)
 }
 
+fn allow_unchecked(reason: &str) -> AdmissionResponse {
+    AdmissionResponse::allow_with_warning(format!(
+        "belay: {reason}; request allowed without checks"
+    ))
+}
+
 fn reply(answer: &AdmissionResponse, api_version: Option<&str>, uid: &str) -> Response {
-    let bytes = answer.encode(api_version, uid);
+    let patch_bytes = answer.patch.as_ref().map_or(0, Vec::len);
+    let bytes = if patch_bytes > limits::MAX_PATCH_BYTES {
+        allow_unchecked("the patch exceeds the webhook's size limits").encode(api_version, uid)
+    } else {
+        answer.encode(api_version, uid)
+    };
+
     let mut response = Response::new(bytes.into());
     response.headers_mut().insert(
         header::CONTENT_TYPE,

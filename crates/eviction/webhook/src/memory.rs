@@ -4,6 +4,7 @@
 //! EvictionHold was lost, guards against the wall clock moving backward, and remembers releases.
 
 use std::collections::HashMap;
+use std::hash::BuildHasher as _;
 use std::time::Duration;
 
 use belay_cache::live::pinned::Placement;
@@ -68,9 +69,12 @@ impl Aged for PinnedState {
 }
 
 /// A bounded map of per-pod state. The key is usually the pod's UID, but can be any string that identifies the entry.
+///
+/// A caller can choose such a string, so only its hash is stored. The hash has a random seed, which makes a collision as
+/// unlikely for a caller as by chance.
 #[derive(Debug)]
 pub struct PodMemory<M> {
-    by_uid: Mutex<HashMap<Box<str>, M>>,
+    by_uid: Mutex<HashMap<u64, M>>,
 }
 
 impl<M> Default for PodMemory<M> {
@@ -84,7 +88,7 @@ impl<M> Default for PodMemory<M> {
 /// A lock on the map. It is held for a whole decision, so that concurrent requests for one pod agree on the time of the
 /// first request.
 pub struct PodMemoryGuard<'a, M> {
-    by_uid: MutexGuard<'a, HashMap<Box<str>, M>>,
+    by_uid: MutexGuard<'a, HashMap<u64, M>>,
 }
 
 impl<M> PodMemory<M> {
@@ -97,12 +101,13 @@ impl<M> PodMemory<M> {
 
 impl<M: Aged> PodMemoryGuard<'_, M> {
     pub fn get(&self, uid: &str) -> Option<M> {
-        self.by_uid.get(uid).copied()
+        self.by_uid.get(&self.key(uid)).copied()
     }
 
     /// Inserts or updates an entry. If the map is full, drops the older half first, whose holds have probably ended.
     pub fn put(&mut self, uid: &str, memory: M) {
-        if let Some(known) = self.by_uid.get_mut(uid) {
+        let key = self.key(uid);
+        if let Some(known) = self.by_uid.get_mut(&key) {
             *known = memory;
             return;
         }
@@ -110,7 +115,11 @@ impl<M: Aged> PodMemoryGuard<'_, M> {
         if self.by_uid.len() >= CAPACITY {
             self.drop_older_half();
         }
-        self.by_uid.insert(uid.into(), memory);
+        self.by_uid.insert(key, memory);
+    }
+
+    fn key(&self, uid: &str) -> u64 {
+        self.by_uid.hasher().hash_one(uid)
     }
 
     fn drop_older_half(&mut self) {

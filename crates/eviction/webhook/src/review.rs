@@ -11,8 +11,11 @@ use base64::Engine as _;
 use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
 use belay_busy_rules::eviction::ORIGINAL_POD_GONE;
+use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+use crate::limits;
 
 /// An incoming AdmissionReview. Its object stays unparsed, unless `O` is a type to parse it into in the same pass.
 #[derive(Debug, Deserialize)]
@@ -98,15 +101,37 @@ pub struct UidPrecondition<'a> {
 impl<'a> Review<'a> {
     /// Parses a request body.
     pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(body)
+        serde_json::from_slice(body).and_then(Self::check_echoed_fields)
+    }
+}
+
+impl<O> Review<'_, O> {
+    /// Rejects a review whose response would be large. The API server generates both fields, so it never sends one.
+    fn check_echoed_fields(self) -> Result<Self, serde_json::Error> {
+        let uid = self.request.as_ref().map(|request| &*request.uid);
+        let echoed = [self.api_version.as_deref(), uid];
+        if echoed.into_iter().flatten().all(limits::is_name) {
+            Ok(self)
+        } else {
+            Err(serde_json::Error::custom("uid or apiVersion is too long"))
+        }
     }
 }
 
 impl<'a, O: Deserialize<'a>> Review<'a, O> {
-    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
+    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed, or
+    /// exceeds the limits.
     pub fn parse_with_object(body: &'a [u8]) -> Option<Self> {
+        if limits::has_too_many_values(body) {
+            return None;
+        }
+
         // The skipped parts must be valid UTF-8 too.
-        serde_json::from_str(str::from_utf8(body).ok()?).ok()
+        let review: Self = serde_json::from_str(str::from_utf8(body).ok()?).ok()?;
+        if review.request.as_ref().is_some_and(Request::has_long_name) {
+            return None;
+        }
+        review.check_echoed_fields().ok()
     }
 }
 
@@ -116,9 +141,23 @@ impl<'a> Request<'a> {
         let object = self.object?;
         serde_json::from_str(object.get()).ok()
     }
+
+    /// Returns whether the request is too large for a handler.
+    pub(crate) fn exceeds_limits(&self) -> bool {
+        let object = self.object.map(RawValue::get).unwrap_or_default();
+        self.has_long_name() || limits::has_too_many_values(object.as_bytes())
+    }
 }
 
 impl<O> Request<'_, O> {
+    fn has_long_name(&self) -> bool {
+        let name = self.name.as_deref().unwrap_or_default();
+        let namespace = self.namespace.as_deref().unwrap_or_default();
+        ![name, namespace, self.user()]
+            .into_iter()
+            .all(limits::is_name)
+    }
+
     /// Returns whether the request URL specifies a dry run.
     pub fn is_dry_run(&self) -> bool {
         self.dry_run == Some(true)

@@ -3,6 +3,7 @@
 mod busy_evictions;
 mod canary;
 mod handovers;
+mod limits;
 mod pinned;
 mod server;
 
