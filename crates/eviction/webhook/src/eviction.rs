@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::memory::PodMemoryGuard;
 use super::review::{AdmissionResponse, Denial, Eviction, Request};
-use super::{Handlers, pinned, stale_cache, unseen_policy};
+use super::{Handlers, limits, pinned, stale_cache, unseen_policy};
 use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cache::settings::Settings;
@@ -84,8 +84,15 @@ async fn answer_after(
     let is_policy_unseen =
         unseen_policy::is_cache_behind(handlers, settings, request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, settings, request, live().as_ref()).await;
-    let pinned_check =
-        pinned::hold_if_pinned(handlers, settings, request, &by_rule, live().as_ref()).await;
+    let pinned_check = pinned::hold_if_pinned(
+        handlers,
+        entry == Entry::First,
+        settings,
+        request,
+        &by_rule,
+        live().as_ref(),
+    )
+    .await;
     let (pinned_hold, pinned_warning) = hold_or_warning(pinned_check);
 
     let outcome = eviction::decide(by_rule, || match pinned_hold {
@@ -131,11 +138,13 @@ fn hold_request<'a>(request: &'a Request<'_>, eviction: &'a Eviction<'_>) -> hol
         .name
         .as_deref()
         .or(meta.and_then(|meta| meta.name.as_deref()))
+        .filter(|name| limits::is_name(name))
         .unwrap_or_default();
     let namespace = request
         .namespace
         .as_deref()
         .or(meta.and_then(|meta| meta.namespace.as_deref()))
+        .filter(|namespace| limits::is_name(namespace))
         .unwrap_or_default();
 
     hold::Request {
