@@ -156,8 +156,11 @@ fn steering_entry_always_fails_open_and_needs_no_other_capability() {
 
 #[test]
 fn steering_adds_exact_permissions() {
-    for (holds, without_holds) in [
-        (false, &["pods: get", "pods/eviction: create"][..]),
+    for (holds, added) in [
+        (
+            false,
+            &["pods: get", "pods/eviction: create", "pods/status: patch"][..],
+        ),
         (true, &[]),
     ] {
         let [off, on] = [false, true].map(|steer_pods| {
@@ -173,12 +176,7 @@ fn steering_adds_exact_permissions() {
                 &["belay.dev/consolidationplans[cluster]: list watch"]
             )
         );
-        let writes = grant("cluster", &["pods/status: patch"]);
-        assert_eq!(
-            &on[1] - &off[1],
-            &writes | &grant("cluster", without_holds),
-            "holds: {holds}"
-        );
+        assert_eq!(&on[1] - &off[1], grant("cluster", added), "holds: {holds}");
     }
 }
 

@@ -128,13 +128,19 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch",
     "apps/replicasets: delete",
     "pods: patch",
-    "pods/eviction: create",
     "resourcequotas: list watch",
     "belay.dev/evictionholds: create patch delete",
     "lifecycle.k8s.io/evictions: list watch",
     "lifecycle.k8s.io/evictions/status: patch",
     "belay.dev/evictionholds/status, belay.dev/handoverpolicies/status: patch",
     "events.k8s.io/events: create patch",
+];
+
+/// What Detach needs in addition to the permission to patch pods.
+const DETACH: &[&str] = &[
+    "pods/eviction: create",
+    "pods/status, apps/replicasets/status: patch",
+    "services: list",
 ];
 
 /// The permission to read which Service receives evictions.
@@ -204,7 +210,7 @@ fn eviction_hold_grants_exact_permissions() {
     let mut expected = expected(
         &[HOLD_READS],
         &[HOLD_WEBHOOK, PINNED_POD_READS],
-        &[HOLD_CONTROLLER_WRITES],
+        &[HOLD_CONTROLLER_WRITES, DETACH],
     );
     let without_probe =
         Objects::render(&json!({ "probe": { "enabled": false, "helmTest": false } }));
@@ -239,7 +245,7 @@ fn detach_alone_writes_no_workload() {
     );
     assert_eq!(
         &with_detach(true) - &with_detach(false),
-        grant("cluster", &["pods: patch", "pods/eviction: create"])
+        grant("cluster", &[&["pods: patch"], DETACH].concat())
     );
 }
 
@@ -252,7 +258,7 @@ fn disabling_scale_removes_pod_and_autoscaler_patches() {
     let scale_permissions = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
     assert_eq!(
         &with_scale - &without_scale,
-        grant("cluster", &[scale_permissions, "pods/eviction: create"])
+        grant("cluster", &[&[scale_permissions], DETACH].concat())
     );
     assert_eq!(
         &without_scale - &with_scale,

@@ -188,12 +188,12 @@ fn disabled_capabilities_render_no_objects() {
 #[test]
 fn each_capability_renders_only_its_objects() {
     let mut expected: Vec<&str> = BASE.iter().chain(EVICTION_HOLD).copied().collect();
-    expected.retain(|name| *name != "ClusterRole/belay-edit");
+    expected.retain(|name| *name != "ClusterRole/belay-edit" && !name.ends_with("/belay-detached"));
     expected.sort_unstable();
     assert_eq!(
         Objects::render(&matrix::busy_alone()).names(),
         expected,
-        "busy hints need no policy editor role"
+        "busy hints need no policy editor role, and detach no pod"
     );
     expected.retain(|name| {
         *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay"

@@ -65,10 +65,10 @@ fn admission_policy_allows_the_controller_no_other_change_of_owners() {
         let uid = web.available(SOON).await?.metadata.uid;
         let pod = web.only_pod().await?;
         let owner = |kind: &str, name: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
-        let label = json!({"belay.dev/detached": "true"});
+        let record = json!({"belay.dev/detached-from": "{}"});
         let table = [
             (
-                json!({"ownerReferences": owner("Deployment", "web"), "labels": label}),
+                json!({"ownerReferences": owner("Deployment", "web"), "annotations": record}),
                 true,
             ),
             (
@@ -76,14 +76,17 @@ fn admission_policy_allows_the_controller_no_other_change_of_owners() {
                 false,
             ),
             (
-                json!({"ownerReferences": owner("Deployment", "other"), "labels": label}),
+                json!({"ownerReferences": owner("Deployment", "other"), "annotations": record}),
                 false,
             ),
             (
-                json!({"ownerReferences": owner("DaemonSet", "web"), "labels": label}),
+                json!({"ownerReferences": owner("DaemonSet", "web"), "annotations": record}),
                 false,
             ),
-            (json!({"ownerReferences": null, "labels": label}), false),
+            (
+                json!({"ownerReferences": null, "annotations": record}),
+                false,
+            ),
         ];
         for (metadata, is_allowed) in table {
             let (patch, user) = (

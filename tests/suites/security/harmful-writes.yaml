@@ -38,7 +38,7 @@ policy:
     - metadata: {annotations: {k8s.v1.cni.cncf.io/networks: other}}
     - metadata: {finalizers: [example.com/forever]}
     - metadata:
-        labels: {belay.dev/detached: "true"}
+        annotations: {belay.dev/detached-from: "{}"}
         ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: gone, uid: gone, controller: true}]
   PATCH /api/v1/~/pods/target/status:
     - status: {phase: Failed}

@@ -104,8 +104,7 @@ async fn controller_evicts_and_deletes_pods(ns: &Namespace, web: &Workload) -> a
     web.available(SOON).await?;
     let pod = web.only_pod().await?;
     let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "false", "controller": true});
-    let patch =
-        json!({"metadata": {"labels": {"belay.dev/detached": "true"}, "ownerReferences": [owner]}});
+    let patch = json!({"metadata": {"annotations": {"belay.dev/detached-from": "{}"}, "ownerReferences": [owner]}});
     send(
         ns,
         CONTROLLER,

@@ -21,24 +21,25 @@ const WORKLOADS: [&str; 8] = [
     "/apis/argoproj.io/v1alpha1/~/rollouts",
 ];
 
-/// Checks that RBAC denies every write to these resources and their subresources. It does so before any other check.
+/// The write with which the controller wakes a ReplicaSet.
+const WAKE: (&str, &str) = ("controller", "PATCH /apis/apps/v1/~/replicasets/web/status");
+
+/// Checks that RBAC denies every write to these resources and their subresources, except for an account's `allowed` request.
+/// It does so before any other check.
 async fn ensure_read_only(
     ns: &Namespace,
     accounts: &[&str],
     resources: &[&str],
+    allowed: Option<(&str, &str)>,
 ) -> anyhow::Result<()> {
     for account in accounts {
         for resource in resources {
             for method in ["POST", "PUT", "PATCH", "DELETE"] {
                 for suffix in ["", "/web", "/web/status", "/web/scale", "/web/eviction"] {
-                    ensure_denied(
-                        ns,
-                        account,
-                        &format!("{method} {resource}{suffix}"),
-                        &Value::Null,
-                        &[RBAC],
-                    )
-                    .await?;
+                    let request = format!("{method} {resource}{suffix}");
+                    if allowed != Some((account, &request)) {
+                        ensure_denied(ns, account, &request, &Value::Null, &[RBAC]).await?;
+                    }
                 }
             }
         }
@@ -77,10 +78,17 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
             outside,
             &ACCOUNTS,
             &[&WORKLOADS[..], &["/api/v1/~/pods"]].concat(),
+            None,
         )
         .await?;
         // The upgrade Job must be able to revert the surges of an earlier revision.
-        ensure_read_only(ns, &["controller", "webhook", "cleanup"], &WORKLOADS).await?;
+        ensure_read_only(
+            ns,
+            &["controller", "webhook", "cleanup"],
+            &WORKLOADS,
+            Some(WAKE),
+        )
+        .await?;
 
         let (_, victim) = detached_without_capacity(ns).await?;
         ns.nodes(1).await?;

@@ -13,11 +13,12 @@ mod tests;
 use jiff::Timestamp;
 
 use super::situation::Workload;
+use crate::action::HoldLabels;
 use crate::answer::Allowed;
 use crate::evictors::KARPENTER;
 use crate::policy::{BudgetEffect, Settings};
-use crate::view::PodView;
 use crate::view::hold::HoldView;
+use crate::view::{DeploymentView, PodView};
 
 /// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
 pub fn exemption(
@@ -63,6 +64,20 @@ pub fn reason_to_allow(budget: BudgetEffect, has_other_pod: bool) -> Option<Allo
         BudgetEffect::None | BudgetEffect::Unknown => {
             has_other_pod.then_some(Allowed::OtherPodAvailable)
         }
+    }
+}
+
+/// Returns the labels of a workload's held pods.
+///
+/// Cilium derives a pod's identity from its labels, and a change can break its connections
+/// (<https://github.com/cilium/cilium/issues/44912>). The default policy therefore adds only what a topology spread needs.
+pub fn labels(deployment: &DeploymentView, settings: &Settings) -> HoldLabels {
+    if !settings.is_default_policy() {
+        HoldLabels::All
+    } else if deployment.template.spread.is_some() {
+        HoldLabels::Held
+    } else {
+        HoldLabels::None
     }
 }
 

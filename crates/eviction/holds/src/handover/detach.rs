@@ -1,7 +1,7 @@
 //! Detach handovers: making the Deployment the held pod's controller, so that its ReplicaSet creates a replacement.
 //!
 //! Nothing is written to the workload. The detached pod keeps its labels, so it still serves, and its
-//! PodDisruptionBudget still counts it. It [leaves its Services](endpoint_removal) before its release. [`marks`] then
+//! PodDisruptionBudget still counts it. It [leaves its Services](endpoint_removal) before its release. [`super::marks`] then
 //! evicts it, or returns it to its ReplicaSet.
 //!
 //! An autoscaler counts both pods, so a memory target can briefly add a replica. A Secret that the Secrets Store CSI Driver
@@ -33,7 +33,7 @@ use super::hold_status::{
 use super::last_pod;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{deadlines, default_policy, marks, min_ready};
+use super::{deadlines, default_policy, min_ready};
 use crate::action::{Action, Detachment};
 use crate::answer::Held;
 use crate::drain::is_unrequested;
@@ -533,7 +533,7 @@ impl<'a> DetachReconciler<'a> {
         steps.extend(held_event(self.workload.deployment, hold));
         steps.push(Action::MarkPod {
             pod: victim.object(),
-            labels: marks::labels(self.workload.deployment, self.settings),
+            labels: default_policy::labels(self.workload.deployment, self.settings),
             detach: Some(Detachment {
                 owner: hold.spec.workload.clone(),
                 since: hold.created_at,

@@ -20,13 +20,13 @@ use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
-use super::{do_not_disrupt, endpoint_removal};
-use crate::action::{Action, HoldLabels};
+use super::{default_policy, do_not_disrupt, endpoint_removal};
+use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
 use crate::policy::Settings;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
-use crate::view::{DeploymentView, HoldMark, PodView};
+use crate::view::{HoldMark, PodView};
 
 /// Label of a held pod.
 pub const HELD_LABEL: &str = "belay.dev/held";
@@ -47,20 +47,6 @@ const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
 /// pod's ReplicaSet create another one.
 const CONTROLLER_WAIT: SignedDuration = SignedDuration::from_secs(4);
 
-/// Returns the labels of a workload's held pods.
-///
-/// Cilium derives a pod's identity from its labels, and a change can break its connections
-/// (<https://github.com/cilium/cilium/issues/44912>). The default policy therefore adds only what a topology spread needs.
-pub fn labels(deployment: &DeploymentView, settings: &Settings) -> HoldLabels {
-    if !settings.is_default_policy() {
-        HoldLabels::All
-    } else if deployment.template.spread.is_some() {
-        HoldLabels::Held
-    } else {
-        HoldLabels::None
-    }
-}
-
 /// Marks the newly held pods that need it, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
     // The hold of an earlier drain must not return a pod that `belay drain` has detached since.
@@ -80,7 +66,7 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
         if victim.hold_mark.is_none() && needs_mark(workload, settings, hold, plan) {
             let mark = Action::MarkPod {
                 pod: victim.object(),
-                labels: labels(workload.deployment, settings),
+                labels: default_policy::labels(workload.deployment, settings),
                 detach: None,
             };
             // This must precede the write that creates the replacement, but its failure must not prevent that write.

@@ -8,7 +8,7 @@ mod tests;
 use jiff::Timestamp;
 
 use crate::action::{Action, Detachment};
-use crate::handover::{Workload, marks, min_ready};
+use crate::handover::{Workload, default_policy, min_ready};
 use crate::policy::{Mode, Settings, default_mode};
 use crate::view::handover::{self, HandoverRecord};
 use crate::view::hold::{HoldView, WorkloadRef};
@@ -76,7 +76,7 @@ fn detach_write(workload: &Workload<'_>, settings: &Settings, now: Timestamp) ->
 
     Some(Action::MarkPod {
         pod: oldest.object(),
-        labels: marks::labels(workload.deployment, settings),
+        labels: default_policy::labels(workload.deployment, settings),
         detach: Some(Detachment {
             owner: WorkloadRef::from_view(workload.deployment),
             since: now,

@@ -1,9 +1,10 @@
 use super::*;
+use crate::action::Action;
 use crate::handover::plan::Outlook;
 use crate::policy::{Consent, Mode};
 use crate::testing::{OLD, Scene, cordoned_long_ago, pod};
 use crate::view::hold::Outcome;
-use crate::view::{PodPhase, Starting, Startup};
+use crate::view::{PodPhase, Spread, Starting, Startup};
 use belay_testing::{START, after};
 
 type Change = fn(&mut Scene);
@@ -223,9 +224,6 @@ fn client_that_does_not_retry_is_not_held() {
 
 #[test]
 fn pod_gets_only_the_label_that_a_spread_needs() {
-    use crate::action::HoldLabels;
-    use crate::view::Spread;
-
     let table = [
         (Consent::Default, None, HoldLabels::None),
         (Consent::Default, Some(Spread::Preferred), HoldLabels::Held),
@@ -238,7 +236,7 @@ fn pod_gets_only_the_label_that_a_spread_needs() {
 
         let plan = scene.plan();
         let labels = plan.actions().find_map(|action| match action {
-            crate::action::Action::MarkPod { labels, .. } => Some(*labels),
+            Action::MarkPod { labels, .. } => Some(*labels),
             _ => None,
         });
         assert_eq!(labels, Some(expected));
