@@ -182,7 +182,8 @@ spec:
                   Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
                   Waiting: the handover's hold continues, for the reason Progress, LastPod, Budget or Policy.
                   WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
-                  pod's node is no longer being removed, so a later removal can start another handover.
+                  pod's node is no longer being removed, so a later removal can start another handover. RemovingEndpoint: Belay is
+                  removing the replaced pod from its Services.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
