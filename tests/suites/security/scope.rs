@@ -151,7 +151,7 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
         surge::ensure_none(surged, "deployment", "web").await?;
         ensure!(surged.get("deployment", "web").await?["spec"]["replicas"] == 1);
         for (ns, pod) in [(detached, &original), (surged, &surged_pod)] {
-            ensure_read_only(ns, &ACCOUNTS, &["/api/v1/~/pods", WORKLOADS[0]]).await?;
+            ensure_read_only(ns, &ACCOUNTS, &["/api/v1/~/pods", WORKLOADS[0]], None).await?;
             ns.evict(&pod.name, Expected::Allowed).await?;
             ns.nodes(1).await?;
             hold_in_phase(ns, pod, "Completed").await?;

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::handover::live::LivePod;
-use belay_holds::handover::plan::{Input, Outlook, OutlookQuery, Trial};
+use belay_holds::handover::plan::{Input, Outlook, OutlookQuery, Trial, TrialQuery, TrialResult};
 use belay_holds::handover::{Plan, Workload, method, reconcile, scale};
 use belay_holds::view::hold::{HoldStatus, HoldView, Phase};
 use belay_holds::view::{AutoscalerView, ObjectRef, PodView, WorkloadKind};
@@ -268,7 +268,7 @@ impl Controller {
             .plan
             .needs_trials
             .iter()
-            .map(|pod| self.try_unready(pod, now));
+            .map(|query| self.try_unready(query, now));
         reads.trials = join_all(trials).await;
 
         let second = self.decide(key, &reads, now);
@@ -377,9 +377,9 @@ impl Controller {
     }
 
     /// Checks whether a replaced pod can leave its Services before its eviction. A failed check does not delay the pod.
-    async fn try_unready(&self, pod: &ObjectRef, now: Timestamp) -> Trial {
-        let trial = try_unready(&self.shared.client, pod, now);
-        let result = with_timeout(describe_pod(pod), trial).await;
+    async fn try_unready(&self, query: &TrialQuery, now: Timestamp) -> Trial {
+        let trial = try_unready(&self.shared.client, query, now);
+        let result = with_timeout(describe_pod(&query.pod), trial).await;
         if let Err(error) = &result {
             tracing::warn!(
                 %error,
@@ -389,8 +389,8 @@ impl Controller {
         }
 
         Trial {
-            pod_uid: pod.uid.clone(),
-            has_passed: result.unwrap_or(false),
+            pod_uid: query.pod.uid.clone(),
+            result: result.unwrap_or(TrialResult::Skipped),
         }
     }
 

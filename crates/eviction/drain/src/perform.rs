@@ -92,9 +92,9 @@ impl Performer<'_> {
                 with_timeout(describe_pod(&pod), write).await?;
                 Reply::Written
             }
-            Request::TryUnready { pod, now } => {
-                let trial = Box::pin(try_unready(client, &pod, now));
-                Reply::Trial(with_timeout(describe_pod(&pod), trial).await?)
+            Request::TryUnready { query, now } => {
+                let trial = Box::pin(try_unready(client, &query, now));
+                Reply::Trial(with_timeout(describe_pod(&query.pod), trial).await?)
             }
             Request::SetPodReady { pod, is_ready, now } => {
                 let write = Box::pin(set_pod_ready(client, &pod, is_ready, now));

@@ -6,6 +6,7 @@ use belay_client::call::ApplyError;
 use belay_forecast::{PlannedPrePull, WorkloadId};
 use belay_forecast_input::drain_plan::{DrainPlan, DrainQuery};
 use belay_holds::action::Detachment;
+use belay_holds::handover::plan::{TrialQuery, TrialResult};
 use belay_holds::view::{DeploymentView, ObjectRef, ReplicaSetView};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
 use belay_scheduler_input::node_fit::{MisfitQuery, TargetQuery};
@@ -145,7 +146,7 @@ pub(crate) enum Request {
     Return(ObjectRef),
     /// Checks whether a replaced pod can be made unready, so that it leaves its Services before its eviction.
     TryUnready {
-        pod: ObjectRef,
+        query: TrialQuery,
         now: Timestamp,
     },
     SetPodReady {
@@ -232,8 +233,7 @@ pub(crate) enum Reply {
     NodeNames(Vec<String>),
     /// Why each pod does not fit, by `NAMESPACE/NAME`.
     Misfits(BTreeMap<String, String>),
-    /// Whether the pod can be made unready.
-    Trial(bool),
+    Trial(TrialResult),
     /// A write to a pod or a ReplicaSet has succeeded.
     Written,
     Plan(Box<DrainPlan>),

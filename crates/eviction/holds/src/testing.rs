@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::handover::plan::{Input, Outlook, Plan, Trial};
+use crate::handover::plan::{Input, Outlook, Plan, Trial, TrialResult};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
@@ -186,7 +186,7 @@ pub(crate) struct Scene {
     pub(crate) removals: BTreeMap<&'static str, NodeRemoval>,
     pub(crate) is_karpenter_outdated: Option<bool>,
     /// The result of every trial. `None` if none has arrived.
-    pub(crate) passes_trials: Option<bool>,
+    pub(crate) trial_result: Option<TrialResult>,
     /// A budget denies every eviction.
     pub(crate) denies_evictions: bool,
     pub(crate) protection: Option<Protection>,
@@ -205,7 +205,7 @@ impl Scene {
             leaving: vec!["node-1"],
             removals: BTreeMap::new(),
             is_karpenter_outdated: None,
-            passes_trials: Some(false),
+            trial_result: Some(TrialResult::Skipped),
             denies_evictions: false,
             protection: Some(protection()),
             holds: Vec::new(),
@@ -359,7 +359,7 @@ impl Scene {
         let trial = |pod: &PodView| {
             Some(Trial {
                 pod_uid: pod.uid.to_string(),
-                has_passed: self.passes_trials?,
+                result: self.trial_result?,
             })
         };
         let trials: Vec<Trial> = self.pods.iter().filter_map(trial).collect();

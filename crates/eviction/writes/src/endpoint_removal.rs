@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use belay_client::call::belay_patch_params;
 use belay_holds::handover::endpoint_removal::UNREADY_REASON;
+use belay_holds::handover::plan::{TrialQuery, TrialResult};
 use belay_holds::view::ObjectRef;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, Service};
@@ -39,8 +40,8 @@ struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    fn selects(&self, pod: &Pod) -> bool {
-        let has_label = |(key, value)| pod.labels().get(key) == Some(value);
+    fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
+        let has_label = |(key, value)| labels.get(key) == Some(value);
         !self.selector.is_empty() && self.selector.iter().all(has_label)
     }
 
@@ -50,17 +51,21 @@ impl ServiceSpec {
     }
 }
 
-/// Returns whether the pod gains from being made unready, and dry runs allow that write and the pod's eviction.
-pub async fn try_unready(client: &Client, pod: &ObjectRef, now: Timestamp) -> kube::Result<bool> {
+/// Checks whether the pod gains from being made unready, and dry runs allow that write and the pod's eviction.
+pub async fn try_unready(
+    client: &Client,
+    query: &TrialQuery,
+    now: Timestamp,
+) -> kube::Result<TrialResult> {
+    let pod = &query.pod;
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    let Some(live) = read_running(&api, pod).await? else {
-        return Ok(false);
+    let live = read_running(&api, pod).await?;
+    let Some(live) = live.filter(|live| !controls_own_removal(live)) else {
+        return Ok(TrialResult::Skipped);
     };
-    if controls_own_removal(&live) {
-        return Ok(false);
-    }
-    if !has_only_cluster_wide_services(&live, &list_services(client, &pod.namespace).await?) {
-        return Ok(false);
+    let services = list_services(client, &pod.namespace).await?;
+    if !can_leave_services(live.labels(), &query.template_labels, &services) {
+        return Ok(TrialResult::Skipped);
     }
 
     if let Some(patch) = ready_patch(&live, false, now) {
@@ -68,7 +73,11 @@ pub async fn try_unready(client: &Client, pod: &ObjectRef, now: Timestamp) -> ku
         api.patch_status(&pod.name, &params, &Patch::Strategic(patch))
             .await?;
     }
-    try_eviction(client, pod).await
+    if try_eviction(client, pod).await? {
+        Ok(TrialResult::Passed)
+    } else {
+        Ok(TrialResult::Denied)
+    }
 }
 
 /// Sets the pod's `Ready` condition to False, or reverts that. Does nothing if the pod is terminating or gone.
@@ -129,13 +138,19 @@ fn controls_own_removal(pod: &Pod) -> bool {
     containers.any(has_hook) || spec.readiness_gates.iter().flatten().next().is_some()
 }
 
-/// Returns whether a Service selects the pod, and none of those has a `Local` traffic policy.
-fn has_only_cluster_wide_services(pod: &Pod, services: &[ServiceSpec]) -> bool {
+/// Returns whether a Service selects the pod, and each such Service sends its traffic to the replacement instead. One that
+/// selects a label that is set at run time, such as a leader's, does not.
+fn can_leave_services(
+    labels: &BTreeMap<String, String>,
+    template_labels: &BTreeMap<String, String>,
+    services: &[ServiceSpec],
+) -> bool {
     let mut selecting = services
         .iter()
-        .filter(|service| service.selects(pod))
+        .filter(|service| service.selects(labels))
         .peekable();
-    selecting.peek().is_some() && !selecting.any(ServiceSpec::is_local)
+    selecting.peek().is_some()
+        && selecting.all(|service| !service.is_local() && service.selects(template_labels))
 }
 
 /// Returns the patch of the `Ready` condition, or `None` if it needs no change. Only Belay's own False is reverted.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::{PlannedHandover, WorkloadId};
 use belay_holds::action::Action;
-use belay_holds::handover::plan::{Plan, Trial};
+use belay_holds::handover::plan::{Plan, Trial, TrialQuery, TrialResult};
 use belay_holds::handover::{Workload, drain_command};
 use belay_holds::policy::Mode;
 use belay_holds::policy_status::trial::first_write;
@@ -175,7 +175,7 @@ impl Handover {
         let trials: Vec<Trial> = plan
             .needs_trials
             .iter()
-            .filter_map(|pod| try_unready(cx, pod))
+            .filter_map(|query| try_unready(cx, query))
             .collect();
         if !trials.is_empty() {
             plan = self.plan(cx, id, &trials);
@@ -329,23 +329,27 @@ fn is_removed_by_drain(cx: &Context<'_>, pod: &ObjectRef) -> bool {
 }
 
 /// Returns the result of the pod's trial, or `None` until it has arrived. A failed trial does not delay the pod.
-fn try_unready(cx: &mut Context<'_>, pod: &ObjectRef) -> Option<Trial> {
+fn try_unready(cx: &mut Context<'_>, query: &TrialQuery) -> Option<Trial> {
     let request = Request::TryUnready {
-        pod: pod.clone(),
+        query: query.clone(),
         now: cx.server_time(),
     };
-    let result = cx
+    let response = cx
         .outbox
         .requests
         .fetch(request, READINESS_FRESHNESS, cx.now)
         .ok()?;
-    if let Err(error) = &result {
+    if let Err(error) = &response {
         tracing::info!(%error, "cannot remove a replaced pod from its Services before its eviction");
     }
 
+    let result = match response.as_deref() {
+        Ok(Reply::Trial(result)) => *result,
+        _ => TrialResult::Skipped,
+    };
     Some(Trial {
-        pod_uid: pod.uid.clone(),
-        has_passed: matches!(result.as_deref(), Ok(Reply::Trial(true))),
+        pod_uid: query.pod.uid.clone(),
+        result,
     })
 }
 

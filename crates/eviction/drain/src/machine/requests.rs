@@ -76,7 +76,7 @@ impl Subject {
             Request::GetStartEvents(pod) => Self::StartEvents(pod.uid.clone()),
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
-            Request::TryUnready { pod, .. } => Self::UnreadyTrial(pod.uid.clone()),
+            Request::TryUnready { query, .. } => Self::UnreadyTrial(query.pod.uid.clone()),
             Request::SetPodReady { pod, is_ready, .. } => {
                 Self::Readiness(pod.uid.clone(), *is_ready)
             }

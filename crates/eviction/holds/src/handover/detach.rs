@@ -501,8 +501,13 @@ impl<'a> DetachReconciler<'a> {
         let awaited = self.awaited(hold, victim);
         let denial = Held::awaiting(self.workload, victim, &awaited, hold.spec.deadline, now)
             .with_blocker(victim, self.unsupported, refusal, now);
-        hold.status
-            .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
+        HoldStatus {
+            // If the pod is replaced again, it gets another full removal.
+            endpoint_removal_started_at: None,
+            ..hold
+                .status
+                .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
+        }
     }
 
     /// Returns why the API server rejects the write that detaches a pod. A new leader has not seen the rejection yet, and

@@ -14,7 +14,7 @@ mod tests;
 
 use jiff::SignedDuration;
 
-use super::plan::{Input, Plan};
+use super::plan::{Input, Plan, TrialQuery, TrialResult};
 use super::progress::later;
 use super::situation::Workload;
 use crate::action::Action;
@@ -30,6 +30,8 @@ const UNDISTURBED: SignedDuration = SignedDuration::from_secs(4);
 
 /// The longest removal. It covers a restoration by the kubelet, and the repeated write.
 const TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
+
+const TRIAL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 
 /// The next step for a detached pod whose replacement is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,8 @@ pub(super) fn next_step(
     let started_at = hold.status.endpoint_removal_started_at.unwrap_or(now);
     let ends_at = later(started_at, TIMEOUT);
     let has_time = now < ends_at && ends_at <= hold.spec.deadline;
-    if !has_time || !can_lose_requests(workload, pod) {
+    let stays = pod.is_busy || workload.is_protected_from_karpenter(hold, pod, now);
+    if !has_time || stays || !can_lose_requests(workload, pod) {
         return Step::Release;
     }
 
@@ -64,23 +67,58 @@ pub(super) fn next_step(
         return Step::Wait;
     }
 
+    plan.wake(ends_at);
+    if must_await_sibling(workload, plan) {
+        return Step::Wait;
+    }
+
     let trial = input.trials.iter().find(|trial| trial.pod_uid == *pod.uid);
-    let step = match trial {
-        Some(trial) if trial.has_passed => Step::MakeUnready,
-        Some(_) => return Step::Release,
-        None => {
-            plan.needs_trials.push(pod.object());
+    match trial.map(|trial| trial.result) {
+        Some(TrialResult::Passed) => Step::MakeUnready,
+        Some(TrialResult::Skipped) => Step::Release,
+        Some(TrialResult::Denied) => {
+            plan.wake(later(now, TRIAL_INTERVAL));
             Step::Wait
         }
-    };
-    plan.wake(ends_at);
-    step
+        None => {
+            plan.needs_trials.push(TrialQuery {
+                pod: pod.object(),
+                template_labels: workload.deployment.pod_label_map(),
+            });
+            Step::Wait
+        }
+    }
 }
 
-/// Returns whether the cache shows that the pod serves, and would stop immediately. A busy pod is not evicted yet.
+/// Returns whether the cache shows that the pod serves, and would stop immediately.
 fn can_lose_requests(workload: &Workload<'_>, pod: &PodView) -> bool {
     let template = workload.deployment.template.of_pods([pod]);
-    pod.ready_since.is_some() && template.needs_endpoint_removal() && !pod.is_busy
+    pod.ready_since.is_some() && template.needs_endpoint_removal()
+}
+
+/// Returns whether another pod is leaving its Services, and one more would leave fewer ready pods than replicas. A dry run
+/// reserves nothing, so both pods could use the same disruption of a budget.
+fn must_await_sibling(workload: &Workload<'_>, plan: &Plan) -> bool {
+    let makes_unready = |action: &&Action| {
+        matches!(
+            action,
+            Action::SetPodReady {
+                is_ready: false,
+                ..
+            }
+        )
+    };
+    let unready = workload
+        .active_pods()
+        .filter(|pod| pod.shutdown.made_unready_at().is_some());
+    let leaving =
+        unready.count() + plan.needs_trials.len() + plan.actions().filter(makes_unready).count();
+
+    let ready = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since.is_some());
+    let replicas = usize::try_from(workload.deployment.replicas).unwrap_or(0);
+    leaving > 0 && ready.count() <= leaving + replicas
 }
 
 /// Returns the write that puts the pod back into its Services, if Belay has removed it.

@@ -22,7 +22,6 @@ use super::progress::later;
 use super::situation::Workload;
 use super::{default_policy, do_not_disrupt, endpoint_removal};
 use crate::action::Action;
-use crate::drain::is_unrequested;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
 use crate::policy::Settings;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
@@ -46,6 +45,10 @@ const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
 /// How long a rollout or a scale-down gets to delete a pod that was handed over. An earlier eviction would make the
 /// pod's ReplicaSet create another one.
 const CONTROLLER_WAIT: SignedDuration = SignedDuration::from_secs(4);
+
+/// How long a webhook replica can still deny the eviction of a released pod. A pod that returned to its Services for such
+/// a denial would stop just as proxies add it again.
+const WEBHOOK_LAG: SignedDuration = SignedDuration::from_secs(3);
 
 /// Marks the newly held pods that need it, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
@@ -188,6 +191,10 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         None
     };
 
+    if matches!(write, Some(Action::EvictPod { .. })) && released.time_since_release() < WEBHOOK_LAG
+    {
+        return Vec::from_iter(write);
+    }
     // After an eviction, the undo takes effect only if the eviction was denied.
     write
         .into_iter()
@@ -195,7 +202,8 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         .collect()
 }
 
-/// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier.
+/// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier. While its
+/// ReplicaSet scales, it is unknown whether the pod is replaced.
 fn awaits_node_termination(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -205,7 +213,7 @@ fn awaits_node_termination(
     input.protection.is_some()
         && victim.is_detached()
         && workload.final_deadline(&hold.spec).is_some()
-        && is_still_replaced(workload, victim, input.now)
+        && (workload.may_be_scaled_down(victim) || is_still_replaced(workload, victim, input.now))
 }
 
 /// Returns the write that removes the pod's marks, and returns a detached pod to its ReplicaSet.
@@ -241,7 +249,10 @@ impl ReleasedPod<'_> {
         if self.lacks_replacement() {
             return Some(unmark(self.pod));
         }
-        if self.is_protected_from_karpenter() {
+        if self
+            .workload
+            .is_protected_from_karpenter(self.hold, self.pod, self.now)
+        {
             return None;
         }
 
@@ -312,32 +323,16 @@ impl ReleasedPod<'_> {
             || (self.is_handed_over() && is_still_replaced(self.workload, self.pod, self.now))
     }
 
-    fn is_drained_by_karpenter(&self) -> bool {
-        self.workload
-            .node_removals
-            .get(&*self.hold.spec.victim_node)
-            .is_some_and(|removal| removal.tainted_by == Some(&KARPENTER))
-    }
-
     /// A user's canceled drain of a node that Karpenter has only tainted looks like a managed Karpenter. A pod without a
     /// replacement is therefore evicted only for a known user name, or from a node with a deadline.
     fn would_karpenter_evict(&self) -> bool {
         let is_known_client = evictors::recognize(&self.hold.spec.evictor) == Some(&KARPENTER);
-        self.is_drained_by_karpenter()
+        self.workload.is_drained_by_karpenter(self.hold)
             && (is_known_client || self.is_handed_over() || self.has_node_deadline())
     }
 
     fn has_lease(&self) -> bool {
         self.pod.running_lease_end(self.now).is_some()
-    }
-
-    /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting, or that only the node's
-    /// deadline would cause.
-    fn is_protected_from_karpenter(&self) -> bool {
-        let is_early = is_unrequested(self.hold) && self.has_node_deadline();
-        self.pod.active_other_end(self.now).is_some()
-            && (self.is_drained_by_karpenter() || is_early)
-            && !self.pod.is_drained()
     }
 
     fn eviction(&self) -> Action {

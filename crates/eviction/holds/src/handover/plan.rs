@@ -1,6 +1,6 @@
 //! The input and output of a handover reconcile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -98,14 +98,31 @@ pub struct Plan {
     /// Whether [`Input::is_karpenter_outdated`] is required to make further progress.
     pub needs_karpenter_version: bool,
     /// The pods for which [`Input::trials`] is required to make further progress.
-    pub needs_trials: Vec<ObjectRef>,
+    pub needs_trials: Vec<TrialQuery>,
+}
+
+/// The detached pod to perform a [`Trial`] for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrialQuery {
+    pub pod: ObjectRef,
+    /// The labels of the pod template, which the replacement has.
+    pub template_labels: BTreeMap<String, String>,
 }
 
 /// Whether a detached pod can be made unready now. Live reads and dry runs show that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
     pub pod_uid: String,
-    pub has_passed: bool,
+    pub result: TrialResult,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialResult {
+    Passed,
+    /// The eviction is denied for now. A budget's status lags behind a condition that the kubelet has just restored.
+    Denied,
+    /// The write would not help the pod, or is not possible.
+    Skipped,
 }
 
 /// The pods to read an [`Outlook`] for.

@@ -26,9 +26,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::drain::is_unrequested;
+use crate::evictors::KARPENTER;
 use crate::node_removal::{self, NodeRemoval};
 use crate::policy::{self, BudgetEffect, Settings, Unsupported};
-use crate::view::hold::HoldSpec;
+use crate::view::hold::{HoldSpec, HoldView};
 use crate::view::{
     AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup,
     Strategy, WorkloadKind,
@@ -217,6 +219,26 @@ impl<'a> Workload<'a> {
             self.grace_before_notice_ends(&hold.victim_node, hold.requested_at),
         );
         node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
+    }
+
+    pub(super) fn is_drained_by_karpenter(&self, hold: &HoldView) -> bool {
+        self.node_removals
+            .get(&*hold.spec.victim_node)
+            .is_some_and(|removal| removal.tainted_by == Some(&KARPENTER))
+    }
+
+    /// Returns whether a user or a busy rule forbids the eviction for which Karpenter is waiting, or that only the node's
+    /// deadline would cause.
+    pub(super) fn is_protected_from_karpenter(
+        &self,
+        hold: &HoldView,
+        pod: &PodView,
+        now: Timestamp,
+    ) -> bool {
+        let is_early = is_unrequested(hold) && self.final_deadline(&hold.spec).is_some();
+        pod.active_other_end(now).is_some()
+            && (self.is_drained_by_karpenter(hold) || is_early)
+            && !pod.is_drained()
     }
 
     /// Returns whether the pod's node has a hard removal signal. Unlike `leaving_nodes`, this ignores holds.

@@ -5,7 +5,7 @@ const STARTED: &str = "1970-01-01T00:00:10Z";
 
 fn pod(spec: &Value, conditions: &Value) -> Pod {
     let pod = json!({
-        "metadata": {"labels": {"app": "web", "tier": "front"}},
+        "metadata": {},
         "spec": spec,
         "status": {"conditions": conditions},
     });
@@ -39,8 +39,13 @@ fn any_hook_or_readiness_gate_leaves_the_removal_to_the_pod() {
 }
 
 #[test]
-fn pod_needs_a_service_and_none_with_a_local_policy() {
-    let pod = pod(&json!({"containers": []}), &json!([]));
+fn pod_leaves_only_services_that_reach_its_replacement() {
+    let template: BTreeMap<String, String> =
+        serde_json::from_value(json!({"app": "web", "tier": "front"})).unwrap();
+    let mut labels = template.clone();
+    labels.insert("role".into(), "leader".into());
+
+    let leader = json!({"selector": {"role": "leader"}});
     let web = json!({"selector": {"app": "web"}, "internalTrafficPolicy": "Cluster"});
     let internal = json!({"selector": {"tier": "front"}, "internalTrafficPolicy": "Local"});
     let external = json!({"selector": {"app": "web"}, "externalTrafficPolicy": "Local"});
@@ -52,10 +57,11 @@ fn pod_needs_a_service_and_none_with_a_local_policy() {
         (json!([web, other]), true),
         (json!([web, internal]), false),
         (json!([external]), false),
+        (json!([web, leader]), false),
     ] {
         let specs: Vec<ServiceSpec> = serde_json::from_value(services.clone()).unwrap();
         assert_eq!(
-            has_only_cluster_wide_services(&pod, &specs),
+            can_leave_services(&labels, &template, &specs),
             expected,
             "{services}"
         );

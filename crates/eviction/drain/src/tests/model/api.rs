@@ -4,6 +4,7 @@ use belay_cache::held_pod::{self, Changes};
 use belay_client::call::FIELD_MANAGER;
 use belay_forecast::Severity;
 use belay_forecast_input::drain_plan::DrainQuery;
+use belay_holds::handover::plan::TrialResult;
 use belay_objects::VolumeAttachment;
 use belay_scheduler_input::node_fit;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -51,17 +52,13 @@ impl Model {
             }
             Request::GetJobFailure(_) => Reply::JobFailure(false),
             Request::GetStartEvents(pod) => Reply::StartEvents(self.start_events(&pod.uid)),
-            Request::TryDetach { .. } => Reply::Written,
+            Request::TryDetach { .. } | Request::WakeReplicaSet(_) => Reply::Written,
             Request::Detach { pod, detachment } => self.update_pod(&pod.uid, |metadata| {
                 held_pod::mark_for_drain(metadata, detachment)
             }),
             Request::Return(pod) => self.update_pod(&pod.uid, held_pod::unmark),
-            Request::TryUnready { pod, .. } => {
-                let pod = self.pod(&pod.uid);
-                Reply::Trial(pod.is_some_and(|pod| pod.is_active() && self.budget_allows(pod)))
-            }
+            Request::TryUnready { query, .. } => Reply::Trial(self.try_unready(&query.pod.uid)),
             Request::SetPodReady { pod, is_ready, .. } => self.set_pod_ready(&pod.uid, *is_ready),
-            Request::WakeReplicaSet(_) => Reply::Written,
             Request::Evict(pod) => self.evict(&pod.uid)?,
             Request::Delete(pod) => self.delete(&pod.uid)?,
             Request::PrePull { name, request } => self.respond_to_pre_pull(name, request)?,
@@ -129,6 +126,14 @@ impl Model {
         });
         self.publish();
         Ok(self.get_node(name))
+    }
+
+    fn try_unready(&self, uid: &str) -> TrialResult {
+        match self.pod(uid).filter(|pod| pod.is_active()) {
+            Some(pod) if self.budget_allows(pod) => TrialResult::Passed,
+            Some(_) => TrialResult::Denied,
+            None => TrialResult::Skipped,
+        }
     }
 
     fn set_pod_ready(&mut self, uid: &str, is_ready: bool) -> Reply {

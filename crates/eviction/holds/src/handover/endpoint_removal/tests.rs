@@ -1,3 +1,4 @@
+use crate::handover::plan::TrialResult;
 use crate::policy::Mode;
 use crate::testing::{Scene, describe_plan};
 use belay_testing::after;
@@ -9,7 +10,7 @@ const DONE: &str = "HandedOver evicted";
 fn replaced(replicas: i32) -> Scene {
     let mut scene = Scene::crowded(Mode::Detach, replicas);
     scene.deployment.template.lacks_pre_stop_hook = true;
-    scene.passes_trials = Some(true);
+    scene.trial_result = Some(TrialResult::Passed);
     scene.settle();
 
     scene.now = after(1);
@@ -62,9 +63,9 @@ fn each_write_needs_a_trial() {
     scene.settle();
     restore_condition(&mut scene);
 
-    scene.passes_trials = None;
+    scene.trial_result = None;
     let plan = scene.plan();
-    assert_eq!(plan.needs_trials, [scene.pods[0].object()]);
+    assert_eq!(plan.needs_trials[0].pod, scene.pods[0].object());
     assert!(plan.sequences.is_empty(), "{plan:?}");
 }
 
@@ -72,19 +73,21 @@ fn each_write_needs_a_trial() {
 fn pod_is_evicted_immediately_if_the_removal_cannot_help() {
     type Change = fn(&mut Scene);
     let table: [(&str, Change); 6] = [
-        ("the trial fails", |scene| scene.passes_trials = Some(false)),
+        ("the trial skips the pod", |scene| {
+            scene.trial_result = Some(TrialResult::Skipped);
+        }),
         ("the template has a sleep", |scene| {
-            scene.deployment.template.lacks_pre_stop_hook = false
+            scene.deployment.template.lacks_pre_stop_hook = false;
         }),
         ("Belay added a sleep", |scene| {
-            scene.victim().shutdown.has_added_sleep = true
+            scene.victim().shutdown.has_added_sleep = true;
         }),
         ("the pod is not ready", |scene| {
-            scene.victim().ready_since = None
+            scene.victim().ready_since = None;
         }),
         ("the pod is busy", |scene| scene.victim().is_busy = true),
         ("the deadline is near", |scene| {
-            scene.holds[0].spec.deadline = after(24)
+            scene.holds[0].spec.deadline = after(24);
         }),
     ];
     for (name, change) in table {
@@ -114,11 +117,50 @@ fn pod_returns_to_its_services_if_its_replacement_fails() {
 
     scene.named("x").ready_since = None;
     assert_eq!(summary_at(&mut scene, 11), "ReplacementNotReady detached");
+
+    scene.named("x").ready_since = Some(after(27));
+    assert_eq!(summary_at(&mut scene, 30), UNREADY);
 }
 
 #[test]
 fn pod_returns_to_its_services_if_its_eviction_is_denied() {
     let mut scene = replaced(1).with(|scene| scene.denies_evictions = true);
     scene.settle();
-    assert_eq!(summary_at(&mut scene, 14), "HandedOver detached");
+    assert_eq!(summary_at(&mut scene, 14), "HandedOver unready");
+    assert_eq!(summary_at(&mut scene, 17), "HandedOver detached");
+}
+
+#[test]
+fn denied_trial_is_repeated() {
+    let mut scene = replaced(1).with(|scene| scene.trial_result = Some(TrialResult::Denied));
+    assert_eq!(
+        summary_at(&mut scene, 10),
+        "AwaitingEndpointRemoval detached"
+    );
+    assert_eq!(scene.plan().wake_at, Some(after(11)));
+
+    scene.trial_result = Some(TrialResult::Passed);
+    assert_eq!(summary_at(&mut scene, 11), UNREADY);
+}
+
+#[test]
+fn pods_leave_concurrently_only_if_all_replicas_remain_ready() {
+    for (has_broken_replica, second) in
+        [(false, UNREADY), (true, "AwaitingEndpointRemoval detached")]
+    {
+        let mut scene = replaced(2);
+        scene.named("y").ready_since = Some(after(7));
+        if has_broken_replica {
+            scene.add_pod("broken");
+            scene.scale_to(3);
+        }
+
+        scene.settle();
+        assert_eq!(scene.summary(), [UNREADY, second]);
+        for second in [14, 18] {
+            scene.now = after(second);
+            scene.settle();
+        }
+        assert_eq!(scene.summary(), [DONE, DONE]);
+    }
 }

@@ -164,6 +164,11 @@ fn replaced_pod_is_neither_evicted_nor_returned_because_its_hold_ends() {
     let cases = [
         case("node's deadline", |_| {}, false),
         case(
+            "unobserved scale-up",
+            |scene| scene.sets[0].may_delete_pods = true,
+            false,
+        ),
+        case(
             "no deadline",
             |scene| removal(scene).grace_deadline = None,
             true,
@@ -178,6 +183,9 @@ fn replaced_pod_is_neither_evicted_nor_returned_because_its_hold_ends() {
     ];
     for case in cases {
         let mut scene = expiring().with(annotate);
+        // The pod stays, so it must not leave its Services either.
+        scene.deployment.template.lacks_pre_stop_hook = true;
+        scene.trial_result = Some(crate::handover::plan::TrialResult::Passed);
         await_hold(&mut scene);
         scene.settle();
         scene.add_pod("new").ready_since = Some(after(320));
