@@ -98,8 +98,8 @@ fn leaves_services_first(cluster: &Cluster<'_>, pod: PodIndex, cause: Cause) -> 
     let facts = cluster.inventory.pod(pod);
     let workload = cluster.inventory.workload_of(pod);
 
-    let uses_detach = facts
-        .handover
+    let uses_detach = cluster
+        .handover_of(pod)
         .is_some_and(|handover| handover.mode == Mode::Detach);
     let was_detached = matches!(cluster.denied.get(pod), Some(Denial::Detached));
     let is_skipped =

@@ -191,3 +191,14 @@ fn running_job_is_awaited_even_if_it_is_unready() {
         );
     }
 }
+
+#[test]
+fn pod_that_the_command_detaches_needs_no_sleep() {
+    for (has_hook, expected) in [(false, vec![]), (true, vec![NoPreStop])] {
+        let mut cluster = Cluster::new(2).web(&[1]);
+        cluster.facts.workloads[0].drain_command = Some(Ok(DETACH));
+        cluster.facts.pods[0].lacks_pre_stop = true;
+        cluster.facts.pods[0].has_pre_stop_hook = has_hook;
+        assert_eq!(reasons(&reboot(cluster, 0)), expected);
+    }
+}
