@@ -5,14 +5,15 @@ use belay_e2e::evictions;
 use belay_e2e::longhorn::{Volumes, start_instance_manager};
 use belay_e2e::world::{Belay, Expected, Namespace};
 
-use super::stage::{PATIENCE, test};
+use super::stage::{PATIENCE, test_alone};
 use crate::support::{SOON, hold_in_phase};
 
 const VOLUMES: usize = 2000;
 
 #[test]
 fn one_degraded_volume_among_2000_holds_the_drain_until_it_recovers() {
-    test("volumes", async |ns: &Namespace, _: &Belay| {
+    // Creating the Volumes can saturate the API server for a minute. Belay's live reads for any other test would time out.
+    test_alone("volumes", async |ns: &Namespace, _: &Belay| {
         // This namespace is not deleted, which saves the CPU time for deleting the Volumes.
         let ns = &ns.cluster().namespace("longhorn-system").await?;
         let pod = start_instance_manager(ns, SOON).await?;

@@ -74,13 +74,21 @@ pub(super) fn test(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> any
     run(name, body);
 }
 
-/// Like [`test`], but no controller and no other test runs concurrently.
-pub(super) fn test_without_controller(
+/// Like [`test`], but no other test runs concurrently.
+pub(super) fn test_alone(
     name: &str,
     body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
 ) {
     let _exclusive = CLUSTER_ACCESS.write();
-    run(name, async |ns: &Namespace, belay: &Belay| {
+    run(name, body);
+}
+
+/// Like [`test_alone`], but no controller runs.
+pub(super) fn test_without_controller(
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
+) {
+    test_alone(name, async |ns: &Namespace, belay: &Belay| {
         belay.scale(ns, "controller", 0, PATIENCE).await?;
         let outcome = body(ns, belay).await;
         outcome.and(belay.scale(ns, "controller", 1, PATIENCE).await)
