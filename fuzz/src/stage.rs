@@ -17,13 +17,12 @@ use belay_cache::rule_health::RuleHealth;
 use belay_cache::settings::Settings;
 use belay_client::clock::Clock;
 use belay_client::tasks::Tasks;
-use belay_client::watch::discovery::{Resources, ServedKind};
+use belay_client::watch::discovery::Resources;
 use belay_config::{Config, RuleSelector};
 use belay_cost_controller::bindings::BINDINGS_PATH;
 use belay_cost_controller::bindings::BindingHandler;
 use belay_cost_controller::metrics::CostMetrics;
 use belay_execute_controller::steering::STEERING_PATH;
-use belay_holds::lifecycle;
 use belay_holds::new_pod::NewPod;
 use belay_metrics::Metrics;
 use belay_webhook::recorder::Recorder;
@@ -31,7 +30,6 @@ use belay_webhook::review::Review;
 use belay_webhook::{Disabled, Handler};
 use belay_webhook::{EVICTION_PATH, Handlers, PODS_PATH, fail_open, router};
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
-use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -84,7 +82,6 @@ pub(crate) struct Stage {
     rule_selectors: Arc<Vec<RuleSelector>>,
     left_out: CostExclusions,
     client: Client,
-    resources: Resources,
     recorder: Recorder,
     metrics: Arc<Metrics>,
     clock: Clock,
@@ -103,8 +100,6 @@ impl Stage {
         let left_out = CostExclusions::new(config.rules("belay-system"), &rule_selectors, &rules);
         let index = Index::new(rules);
         fill::index(&index);
-        let resources = Resources::default();
-        resources.set(&lifecycle::eviction(), Some(ServedKind::built_in::<Pod>()));
         let api_server = tower::service_fn(async |request| Ok::<_, Infallible>(serve(&request)));
         let client = Client::new(api_server, "default");
         let metrics = Arc::new(Metrics::default());
@@ -125,7 +120,6 @@ impl Stage {
             rule_selectors,
             left_out,
             client,
-            resources,
             recorder,
             metrics,
             clock,
@@ -134,7 +128,7 @@ impl Stage {
 
     /// Returns a webhook that has not handled any request.
     fn webhook(&self) -> Router {
-        let live = LiveReader::new(self.client.clone(), self.resources.clone());
+        let live = LiveReader::new(self.client.clone(), Resources::default());
         let costs = fill::costs(&self.config.deletion_cost);
         let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
             &self.config,
@@ -158,7 +152,6 @@ impl Stage {
             },
             rule_selectors: Arc::clone(&self.rule_selectors),
             live: Some(live),
-            resources: self.resources.clone(),
             clock: self.clock,
             ..Handlers::new(
                 self.index.clone(),

@@ -63,13 +63,13 @@ pub(crate) async fn run(
     };
     let loops = loops::start(&options, controller_options, &process, &shared);
 
-    let conditions = process.readiness_conditions(loops.eviction_requests_health.as_ref());
+    let conditions = process.readiness_conditions();
     let admin_server = process.start_admin_server(admin_listener, conditions);
 
     let failed_task = wait_for_shutdown(&process).await;
 
     // Stop the loops before releasing the lease. Otherwise they could write concurrently with the next leader.
-    for task in loops.tasks {
+    for task in loops {
         task.await.context("a controller loop failed")?;
     }
     resign.cancel();

@@ -194,17 +194,13 @@ impl Process {
         self.tasks.spawn("configuration", reload);
     }
 
-    /// Returns the [`conditions`] of this process. `eviction_requests` is the health of the watch for EvictionRequests.
-    pub(super) fn readiness_conditions(
-        &self,
-        eviction_requests: Option<&Health>,
-    ) -> Vec<Condition> {
+    /// Returns the [`conditions`] of this process.
+    pub(super) fn readiness_conditions(&self) -> Vec<Condition> {
         conditions(
             &self.terminate,
             self.health.clone(),
             &self.rule_health,
             self.costs.as_ref(),
-            eviction_requests,
         )
     }
 
@@ -269,14 +265,13 @@ pub(super) fn task_failure(task: &str) -> anyhow::Error {
 
 /// Returns the readiness conditions: the server is not shutting down, and the given caches are treated as synced.
 ///
-/// A cache that only busy rule inputs, EvictionRequests or deletion costs need stops blocking readiness once its error
-/// persists or needs intervention, such as a missing permission. One broken rule must not disable everything else.
+/// A cache that only busy rule inputs or deletion costs need stops blocking readiness once its error persists or
+/// needs intervention, such as a missing permission. One broken rule must not disable everything else.
 fn conditions(
     terminate: &CancellationToken,
     health: Vec<Health>,
     rule_health: &RuleHealth,
     costs: Option<&CostCache>,
-    eviction_requests: Option<&Health>,
 ) -> Vec<Condition> {
     let terminating = terminate.clone();
     let serving = move || {
@@ -295,7 +290,7 @@ fn conditions(
 
     let rule_inputs = rule_health.inputs.iter().flatten();
     let cost_inputs = costs.iter().flat_map(|cost_cache| &cost_cache.health);
-    let optional_caches = rule_inputs.chain(cost_inputs).chain(eviction_requests);
+    let optional_caches = rule_inputs.chain(cost_inputs);
     for cache in optional_caches {
         let cache = cache.clone();
         conditions.push(("cache", Arc::new(move || cache.settled())));

@@ -20,7 +20,7 @@ use super::Options;
 use super::process::{Process, StartupConfig, bind_admin_listener, identity, task_failure};
 use belay_cache::index::Index;
 use belay_cache::live::pods::LiveReader;
-use belay_cache::populate::{detect_eviction_requests, watch_services};
+use belay_cache::populate::watch_services;
 use belay_cache::trust::Trust;
 use belay_client::connection;
 use belay_client::tasks::lower_thread_priority;
@@ -112,10 +112,6 @@ async fn serve(
         .with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
     let admin_listener = bind_admin_listener(options).await?;
 
-    let eviction_requests_health = process
-        .config
-        .holds_evictions()
-        .then(|| detect_eviction_requests(&process.watches, &process.resources));
     let resolver = CertResolver::new();
     let leaf = start_serving_certificate(options, &process, Arc::clone(&resolver));
     let tls = resolver
@@ -124,7 +120,7 @@ async fn serve(
     let handlers = start_handlers(options, &process, live);
     let router = router(&handlers, other_handlers(&process, live_client));
 
-    let mut conditions = process.readiness_conditions(eviction_requests_health.as_ref());
+    let mut conditions = process.readiness_conditions();
     conditions.push(("certificate", Arc::new(move || leaf.ready())));
     let telemetry = process.metrics.registry.register(Telemetry::register);
     let admin_server = process.start_admin_server(admin_listener, conditions);
@@ -189,7 +185,6 @@ fn start_handlers(options: &Options, process: &Process, live: LiveReader) -> Arc
         rule_health: process.rule_health.clone(),
         rule_selectors: Arc::clone(&process.rule_selectors),
         live: Some(live),
-        resources: process.resources.clone(),
         replica: identity(options.pod_name.as_deref()),
         ..Handlers::new(
             process.index.clone(),

@@ -130,8 +130,6 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
     "resourcequotas: list watch",
     "belay.dev/evictionholds: create patch delete",
-    "lifecycle.k8s.io/evictions: list watch",
-    "lifecycle.k8s.io/evictions/status: patch",
     "belay.dev/evictionholds/status, belay.dev/handoverpolicies/status: patch",
     "events.k8s.io/events: create patch",
 ];
@@ -163,9 +161,7 @@ const BUSY_READS: &[&str] = &[
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
-    "belay.dev/evictionholds: create patch delete",
-    "lifecycle.k8s.io/evictions: list watch",
-    "lifecycle.k8s.io/evictions/status: patch",
+    "belay.dev/evictionholds: patch delete",
     "belay.dev/evictionholds/status: patch",
     "events.k8s.io/events: create patch",
 ];

@@ -24,7 +24,6 @@ mod karpenter;
 mod page;
 mod plan;
 mod recovery;
-mod requests;
 mod rollouts;
 mod security;
 mod setbacks;

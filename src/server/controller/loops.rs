@@ -10,25 +10,15 @@ use crate::server::Options;
 use crate::server::process::Process;
 use belay_busy_hints::controller;
 use belay_cache::index::WorkloadKey;
-use belay_cache::live::pods::LiveReader;
 use belay_cache::live::probe::Prober;
-use belay_cache::populate::watch_evictions;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::trust::Trust;
-use belay_client::watch::Health;
 use belay_config::CertsMode;
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
-    OwnPod, Shared, certificates, config_check, eviction_requests, handover, history, policies,
-    probe, standby, unprotected,
+    OwnPod, Shared, certificates, config_check, handover, history, policies, probe, standby,
+    unprotected,
 };
-
-/// The running control loops.
-pub(super) struct ControlLoops {
-    pub(super) tasks: Vec<JoinHandle<()>>,
-    /// Health of the watch for EvictionRequests. `None` if Belay holds no evictions.
-    pub(super) eviction_requests_health: Option<Health>,
-}
 
 /// Starts the loops, which run until [`Process::terminate`] is canceled.
 pub(super) fn start(
@@ -36,7 +26,7 @@ pub(super) fn start(
     controller_options: ControllerOptions,
     process: &Process,
     shared: &Shared,
-) -> ControlLoops {
+) -> Vec<JoinHandle<()>> {
     let factory = ControllerFactory {
         options,
         process,
@@ -51,24 +41,18 @@ pub(super) fn start(
         controller_options.plan_owner,
     );
     let costs = factory.deletion_costs();
-    let responder = factory.eviction_responder();
     let probe = factory.probe();
     let policies = factory.policies(probe.as_ref());
     let certificates = factory.certificates();
 
     let terminate = || process.terminate.clone();
     let mut spawn = |name, control_loop| tasks.push(process.tasks.spawn(name, control_loop));
-    let mut eviction_requests_health = None;
 
     if let Some(certificates) = certificates {
         spawn("certificates", certificates.run(terminate()));
     }
     if let Some(costs) = costs {
         spawn("deletion costs", costs.run(terminate()));
-    }
-    if let Some(responder) = responder {
-        eviction_requests_health = Some(responder.evictions.clone());
-        spawn("eviction requests", responder.run(terminate()));
     }
     if let Some(probe) = probe {
         spawn("probe", probe.run(terminate()));
@@ -93,10 +77,7 @@ pub(super) fn start(
     );
     spawn("policies", policies.run(terminate()));
 
-    ControlLoops {
-        tasks,
-        eviction_requests_health,
-    }
+    tasks
 }
 
 /// Creates each controller, and starts the watches that only that controller needs.
@@ -141,24 +122,6 @@ impl ControllerFactory<'_> {
             self.own_pod(),
             self.process.config.deletion_cost.writes_per_second,
         ))
-    }
-
-    /// Creates the controller that responds to EvictionRequests. Returns `None` if Belay holds no evictions.
-    fn eviction_responder(&self) -> Option<eviction_requests::Controller> {
-        let Self {
-            process, shared, ..
-        } = *self;
-        if !process.config.holds_evictions() {
-            return None;
-        }
-
-        Some(eviction_requests::Controller {
-            shared: shared.clone(),
-            evictions: watch_evictions(&process.watches, &shared.index, &process.resources),
-            rule_health: process.rule_health.clone(),
-            live: LiveReader::new(shared.client.clone(), process.resources.clone()),
-            pending_writes: PendingWrites::default(),
-        })
     }
 
     /// Creates the self-probe, which checks that evictions reach the webhook. Returns `None` if it is disabled.

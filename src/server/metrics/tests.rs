@@ -17,7 +17,7 @@ fn every_metric_is_exported_with_help() {
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP "))
         .collect();
-    assert_eq!(help_lines.len(), 54, "each metric has its HELP: {text}");
+    assert_eq!(help_lines.len(), 52, "each metric has its HELP: {text}");
 }
 
 #[test]

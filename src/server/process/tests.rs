@@ -12,7 +12,7 @@ fn readiness_ignores_permanent_failure_of_optional_cache() {
         inputs: rule_inputs,
     };
     let terminate = CancellationToken::new();
-    let conditions = conditions(&terminate, vec![cache.clone()], &rule_health, None, None);
+    let conditions = conditions(&terminate, vec![cache.clone()], &rule_health, None);
     let unmet_count = || {
         conditions
             .iter()

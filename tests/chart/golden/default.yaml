@@ -215,19 +215,12 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, watch]
-  # Creates holds for evictions that do not reach the webhook, labels old ones, and deletes them after historyTTL.
+  # Labels old holds, and deletes them after historyTTL. A handover that starts before an eviction needs a new hold.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [create, patch, delete]
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
-    verbs: [patch]
-  # A cluster upgrade can enable the EvictionRequest API after Belay is installed.
-  - apiGroups: [lifecycle.k8s.io]
-    resources: [evictions]
-    verbs: [list, watch]
-  - apiGroups: [lifecycle.k8s.io]
-    resources: [evictions/status]
     verbs: [patch]
   # Events are created in the namespace of the workload, or in `default` for a Node.
   - apiGroups: [events.k8s.io]
@@ -1209,7 +1202,6 @@ spec:
       - {apiGroups: [argoproj.io], apiVersions: ["*"], resources: [rollouts], operations: [UPDATE]}
       - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE]}
       - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE, UPDATE]}
-      - {apiGroups: [lifecycle.k8s.io], apiVersions: ["*"], resources: [evictions/status], operations: [UPDATE]}
       - apiGroups: [admissionregistration.k8s.io]
         apiVersions: [v1]
         resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
@@ -1411,10 +1403,7 @@ spec:
         variables.resource == "pods/status" && key == "nominatedNodeName"
         && (variables.isController && false || !(key in variables.statusAfter))
         || variables.resource == "pods/status" && key == "conditions" && variables.setsReady
-        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter)
-        || variables.resource == "evictions/status" && key == "responders"
-        && variables.statusAfter.responders.filter(responder, responder.name != "belay.dev/hold")
-        == variables.statusBefore.responders.filter(responder, responder.name != "belay.dev/hold"))
+        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter))
       message: "Belay may not change this field of the status"
       reason: Forbidden
     - expression: >-

@@ -56,12 +56,10 @@ impl fmt::Display for Component {
 /// Per-test settings of a control plane.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Feature gates for all components, such as `EvictionRequestAPI=true`.
+    /// Feature gates for all components, such as `MutatingAdmissionPolicy=true`.
     pub feature_gates: Vec<String>,
-    /// Additional API groups to serve, such as `lifecycle.k8s.io/v1alpha1=true`.
+    /// Additional API groups to serve, such as `admissionregistration.k8s.io/v1beta1=true`.
     pub runtime_config: Vec<String>,
-    /// A Kubernetes minor version to emulate, such as `1.35`.
-    pub emulated_version: Option<String>,
     /// Writes type-checking warnings to the status of admission policies. This costs several CPU-seconds per
     /// installation, and does not affect admission.
     pub type_checks_policies: bool,
@@ -237,9 +235,6 @@ impl Layout {
                 "runtime-config",
                 self.options.runtime_config.join(","),
             ));
-        }
-        if let Some(version) = &self.options.emulated_version {
-            command.arg(flag("emulated-version", version));
         }
         self.add_feature_gates(&mut command);
         command

@@ -66,21 +66,13 @@ impl Cluster {
     ///
     /// # Panics
     /// If the cluster cannot be started.
-    pub fn shared(suite: &'static str) -> Self {
-        Self::shared_with(suite, Options::default())
-    }
-
-    /// Like [`Cluster::shared`]. The first caller's options apply.
-    ///
-    /// # Panics
-    /// If the cluster cannot be started.
     #[expect(
         clippy::panic,
         reason = "without a cluster every test of the suite fails, for the same reason"
     )]
-    pub fn shared_with(suite: &'static str, options: Options) -> Self {
+    pub fn shared(suite: &'static str) -> Self {
         static SHARED: Mutex<BTreeMap<&str, Result<Cluster, String>>> = Mutex::new(BTreeMap::new());
-        let start = || Self::start(options).map_err(|error| format!("{error:#}"));
+        let start = || Self::start(Options::default()).map_err(|error| format!("{error:#}"));
         let shared = SHARED.lock().entry(suite).or_insert_with(start).clone();
         match shared {
             Ok(cluster) => cluster,

@@ -416,21 +416,6 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::OldestKubernetes])
     .subject(&["tests/suites/drain/oldest_kubernetes.rs"]),
-    // The harness test enables the EvictionRequest API.
-    suite(
-        "requests",
-        Tier::Release,
-        &["requests::", "harness::instances::options_reach_"],
-        [1, 4],
-    )
-    .needs(&[Need::NewestKubernetes])
-    .subject(&[
-        "crates/eviction/controllers/src/eviction_requests",
-        "crates/eviction/holds/src/lifecycle",
-        "tests/src/eviction_requests",
-        "tests/suites/harness/instances.rs",
-        "tests/suites/requests",
-    ]),
     suite("harness", Tier::Release, &["harness::"], [1, 3])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/src/", "tests/suites/harness"]),

@@ -106,7 +106,7 @@ spec:
                 default: Eviction
                 description: |-
                   What started the hold. Eviction: a client called the Eviction API. Doom: Belay detected that the pod's node is
-                  about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
+                  about to be removed. EvictionRequest: set only by Belay 0.8.0 and earlier, and treated as Eviction.
                 enum:
                 - Eviction
                 - Doom

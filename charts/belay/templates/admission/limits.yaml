@@ -47,7 +47,6 @@ spec:
       - {apiGroups: [argoproj.io], apiVersions: ["*"], resources: [rollouts], operations: [UPDATE]}
       - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE]}
       - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE, UPDATE]}
-      - {apiGroups: [lifecycle.k8s.io], apiVersions: ["*"], resources: [evictions/status], operations: [UPDATE]}
       - apiGroups: [admissionregistration.k8s.io]
         apiVersions: [v1]
         resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
@@ -220,10 +219,7 @@ spec:
         variables.resource == "pods/status" && key == "nominatedNodeName"
         && (variables.isController && {{ not (empty $mayExecute) }} || !(key in variables.statusAfter))
         || variables.resource == "pods/status" && key == "conditions" && variables.setsReady
-        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter)
-        || variables.resource == "evictions/status" && key == "responders"
-        && variables.statusAfter.responders.filter(responder, responder.name != "belay.dev/hold")
-        == variables.statusBefore.responders.filter(responder, responder.name != "belay.dev/hold"))
+        || variables.resource == "replicasets/status" && key == "observedGeneration" && !(key in variables.statusAfter))
       message: "Belay may not change this field of the status"
       reason: Forbidden
     - expression: >-

@@ -138,19 +138,12 @@ rules:
   {{- end }}
   {{- end }}
   {{- if include "belay.holds" . }}
-  # Creates holds for evictions that do not reach the webhook, labels old ones, and deletes them after historyTTL.
+  # Labels old holds, and deletes them after historyTTL. A handover that starts before an eviction needs a new hold.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
-    verbs: [create, patch, delete]
+    verbs: [{{ if .Values.evictionHold.enabled }}create, {{ end }}patch, delete]
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
-    verbs: [patch]
-  # A cluster upgrade can enable the EvictionRequest API after Belay is installed.
-  - apiGroups: [lifecycle.k8s.io]
-    resources: [evictions]
-    verbs: [list, watch]
-  - apiGroups: [lifecycle.k8s.io]
-    resources: [evictions/status]
     verbs: [patch]
   {{- end }}
   # Events are created in the namespace of the workload, or in `default` for a Node.

@@ -9,7 +9,6 @@ mod budgets;
 mod busy;
 mod changes;
 mod dirty;
-mod eviction_requests;
 mod launches;
 mod marked_pods;
 mod namespaces;
@@ -43,7 +42,6 @@ pub use self::busy::{
     BusyFacts, BusyPodSink, GovernedPod, LinkedSink, MemberSink, OwnerSink, RelatedSink, find_hold,
 };
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
-pub use self::eviction_requests::PodEvictions;
 pub use self::launches::NodeClaimSink;
 pub use self::namespaces::{IgnoredNamespace, ProtectedNamespace};
 pub use self::neighbors::LeavingPod;
@@ -121,8 +119,6 @@ struct State {
     holds_by_workload: HashMap<WorkloadKey, BTreeSet<Box<str>>>,
     /// The objects that busy rules read.
     busy: busy::BusyIndex,
-    /// Evictions requested through EvictionRequests.
-    requests: eviction_requests::Requests,
 }
 
 /// The main cache. Cheap to clone.
@@ -198,7 +194,6 @@ impl Index {
             holds,
             holds_by_workload,
             busy,
-            requests,
         } = &*self.state.read();
 
         pods.is_empty()
@@ -228,7 +223,6 @@ impl Index {
             && holds.is_empty()
             && holds_by_workload.is_empty()
             && busy.is_empty()
-            && requests.is_empty()
     }
 }
 

@@ -12,7 +12,6 @@ use belay_busy_rules::{Rule, WaitFor};
 use belay_config::{Config, ConsolidationMode, RuleSelector};
 use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::hold::Rules;
-use belay_holds::lifecycle;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ScalerKind, WorkloadKind};
 use belay_kube_rules::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
@@ -380,27 +379,6 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
 pub fn watch_services(watches: &Watches, index: &Index) -> Health {
     let project = |service: &ServiceSubset| Some(project::selectors::service(service));
     watch_all(watches, "Services", project, IndexSink(index.clone())).optional()
-}
-
-/// Returns the Eviction kind, pinned to the API version that Belay supports.
-fn evictions() -> WatchedKind {
-    WatchedKind::only_in(lifecycle::eviction(), lifecycle::VERSION)
-}
-
-/// Watches the Evictions created for EvictionRequests, if the API server serves them.
-pub fn watch_evictions(watches: &Watches, index: &Index, resources: &Resources) -> Health {
-    discovery::follow(
-        watches,
-        resources.clone(),
-        evictions(),
-        project::lifecycle::eviction,
-        IndexSink(index.clone()),
-    )
-}
-
-/// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
-pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
-    discovery::track_served(watches, resources.clone(), evictions())
 }
 
 /// Watches the inputs of busy rules: the full pods that each rule selects, and the objects that it reads.

@@ -6,7 +6,6 @@
 pub mod autoscaler;
 pub mod busy;
 pub mod intern;
-pub mod lifecycle;
 pub mod member;
 pub mod node_claim;
 mod problem;
@@ -584,9 +583,8 @@ fn hold_spec(spec: &api::EvictionHoldSpec, status: &api::EvictionHoldStatus) -> 
             .as_deref()
             .and_then(belay_holds::evictors::named),
         trigger: match spec.trigger {
-            api::HoldTrigger::Eviction => HoldTrigger::Eviction,
+            api::HoldTrigger::Eviction | api::HoldTrigger::EvictionRequest => HoldTrigger::Eviction,
             api::HoldTrigger::Doom => HoldTrigger::NodeRemoval,
-            api::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
         },
         grace_period_seconds: spec.grace_period_seconds,
         requested_at: spec.requested_at.0,

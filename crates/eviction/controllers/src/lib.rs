@@ -5,7 +5,6 @@
 
 pub mod certificates;
 pub mod config_check;
-pub mod eviction_requests;
 pub mod handover;
 pub mod history;
 pub mod policies;

@@ -24,13 +24,6 @@ pub enum Action {
         /// The complete new status.
         status: HoldStatus,
     },
-    /// Record in an EvictionHold that the pod's eviction is still being requested.
-    RecordRequest {
-        /// The `resourceVersion` is not a precondition, because other writes to the hold do not affect this one.
-        hold: ObjectRef,
-        /// Time of the request.
-        at: Timestamp,
-    },
     /// Delete an EvictionHold whose history TTL has expired, or whose eviction is no longer wanted.
     DeleteHold { hold: ObjectRef },
     /// Label a completed EvictionHold, so that it leaves the caches ([`crate::history`]).
@@ -139,11 +132,6 @@ pub enum Action {
         /// Has no `resourceVersion`, because other writes to the owner do not affect the decision to delete it.
         owner: ObjectRef,
     },
-    /// Report Belay's progress as a responder to a `lifecycle.k8s.io` Eviction.
-    Respond {
-        eviction: ObjectRef,
-        report: ResponderUpdate,
-    },
     /// Publish a Kubernetes Event.
     Event(Event),
 }
@@ -165,20 +153,6 @@ pub struct Detachment {
     pub owner: WorkloadRef,
     /// When the pod's hold was created.
     pub since: Timestamp,
-}
-
-/// A responder status update for an Eviction. Fields that are `None` are not modified. Times are whole seconds, as in
-/// the API.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ResponderUpdate {
-    /// `heartbeatTime`.
-    pub heartbeat: Option<Timestamp>,
-    /// `expectedCompletionTime`.
-    pub expected: Option<Timestamp>,
-    /// `completionTime`.
-    pub completed: Option<Timestamp>,
-    /// `message`.
-    pub message: String,
 }
 
 /// An object that an Event is about.

@@ -167,7 +167,7 @@ impl Allowed {
     }
 
     /// Returns the warning without the prefix that identifies Belay as its source.
-    pub(crate) fn explanation(&self) -> Option<String> {
+    fn explanation(&self) -> Option<String> {
         match self {
             Self::DryRun(real) => match &**real {
                 Answer::Hold(held) => Some(held.dry_run_explanation()),

@@ -61,19 +61,14 @@ pub(crate) fn last_request(hold: &HoldView) -> Timestamp {
 /// Returns when the hold's drain ends if no further request arrives.
 pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
     let released = hold.status.released_at.unwrap_or(hold.spec.deadline);
-    let last = match (hold.status.outcome, hold.spec.trigger) {
+    let last = match hold.status.outcome {
         // The replacement is serving, so the next client can evict the pod.
-        (Some(Outcome::HandedOver), _) => released.max(last_request(hold)),
+        Some(Outcome::HandedOver) => released.max(last_request(hold)),
         // No drain has started, so the first request starts one.
         _ if is_unrequested(hold) => return released,
         // The pod of a handover can have a lease, so the lack of requests shows nothing.
         _ if is_requested_by_karpenter(hold) && hold.status.method.is_some() => {
             released.max(last_request(hold))
-        }
-        // An EvictionRequest is a continuous request while it exists. That is only recorded after the handover starts.
-        (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => {
-            let started = hold.status.restarted_at.unwrap_or(released);
-            started.max(last_request(hold))
         }
         _ => last_request(hold),
     };

@@ -1,4 +1,4 @@
-//! Decides an eviction. The webhook, the EvictionRequest responder and `belay explain` all use this module.
+//! Decides an eviction. The webhook and `belay explain` both use this module.
 //!
 //! The checks run in this order:
 //!

@@ -39,6 +39,5 @@ pub mod wait;
 
 pub use self::plan::{HandoverRules, Plan};
 pub use live::LivePod;
-pub use proactive::has_begun;
 pub use reconcile::reconcile;
 pub use situation::{Situation, Workload, situation};

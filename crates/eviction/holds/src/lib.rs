@@ -19,7 +19,6 @@ pub mod evictors;
 pub mod handover;
 pub mod history;
 pub mod hold;
-pub mod lifecycle;
 pub mod new_pod;
 pub mod node_affinity;
 pub mod node_removal;

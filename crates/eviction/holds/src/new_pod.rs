@@ -43,8 +43,6 @@ pub struct Spec {
     pub node_name: Option<String>,
     pub affinity: Option<Box<RawValue>>,
     pub topology_spread_constraints: Option<Box<RawValue>>,
-    pub eviction_responders: Option<Box<RawValue>>,
-    pub scheduling_group: Option<Box<RawValue>>,
     #[serde(default)]
     pub(crate) containers: Vec<Container>,
     #[serde(default)]

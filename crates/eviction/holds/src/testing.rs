@@ -645,15 +645,6 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
             format!("{}: evict", pod.name)
         }
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
-        Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
-        Action::Respond { eviction, report } => {
-            let state = if report.completed.is_some() {
-                "completed"
-            } else {
-                "heartbeat"
-            };
-            format!("{}: {state}: {}", eviction.name, report.message)
-        }
         Action::Event(event) => format!(
             "{}: {}",
             if event.warning { "warning" } else { "event" },

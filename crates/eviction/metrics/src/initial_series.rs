@@ -41,10 +41,9 @@ const REFUSED: [&str; 2] = ["Forbidden", "Refused"];
 const QUEUE_FULL: &str = "QueueFull";
 
 /// The `kind` values of `belay_writes_total` whose series start at 0, in addition to `Event`.
-const KINDS: [&str; 18] = [
+const KINDS: [&str; 17] = [
     "EvictionHoldStatus",
     "EvictionHold",
-    "EvictionStatus",
     "Deployment",
     "Pod",
     "PodEviction",

@@ -87,8 +87,6 @@ pub struct Metrics {
     leader: Gauge,
     pub watches: WatchMetrics,
     busy: Busy,
-    responders: Counter,
-    requests: Family<ResultLabel, Counter>,
     certificates: Certificates,
     probe: Probe,
 }
@@ -240,17 +238,6 @@ impl Default for Metrics {
             ),
             watches: WatchMetrics::register(&mut registry),
             busy: Busy::register(&mut registry),
-            responders: register(
-                &mut registry,
-                "pods_given_responder",
-                "Number of new pods on which the webhook registered Belay as a responder to EvictionRequests",
-            ),
-            requests: register(
-                &mut registry,
-                "eviction_requests",
-                "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed \
-                 (Belay passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
-            ),
             unprotected: Unprotected::register(&mut registry),
             probe: Probe::register(&mut registry),
             certificates: Certificates::register(&mut registry),
@@ -374,16 +361,6 @@ impl Metrics {
         self.busy.hints_added_on_create.inc();
     }
 
-    /// Counts a new pod on which Belay was registered as a responder.
-    pub fn responder_added(&self) {
-        self.responders.inc();
-    }
-
-    /// Counts an EvictionRequest that was held, passed to the next responder, or withdrawn.
-    pub fn responded(&self, result: &'static str) {
-        self.requests.get_or_create(&ResultLabel { result }).inc();
-    }
-
     /// Sets whether this replica is the leader.
     pub fn set_leader(&self, leading: bool) {
         self.leader.set(i64::from(leading));
@@ -409,7 +386,6 @@ impl Metrics {
             1,
         );
         self.busy_hold_ended("JobEnded");
-        self.responded("Held");
 
         let validity = webhook_certs::cert::Validity {
             not_before: epoch,

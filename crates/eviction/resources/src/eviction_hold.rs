@@ -63,7 +63,7 @@ pub struct EvictionHoldSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_tainted_by: Option<String>,
     /// What started the hold. Eviction: a client called the Eviction API. Doom: Belay detected that the pod's node is
-    /// about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
+    /// about to be removed. EvictionRequest: set only by Belay 0.8.0 and earlier, and treated as Eviction.
     #[serde(default)]
     pub trigger: HoldTrigger,
     /// Grace period in seconds that the first eviction request specified. Belay evicts a detached pod with it.
@@ -115,7 +115,7 @@ pub enum HoldTrigger {
     Eviction,
     /// The pod's node is about to be removed.
     Doom,
-    /// A lifecycle.k8s.io EvictionRequest targeted the pod.
+    /// Set only by Belay 0.8.0 and earlier, and treated as Eviction.
     EvictionRequest,
 }
 
@@ -259,7 +259,6 @@ impl EvictionHold {
         let trigger = match spec.trigger {
             decided::HoldTrigger::Eviction => HoldTrigger::Eviction,
             decided::HoldTrigger::NodeRemoval => HoldTrigger::Doom,
-            decided::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
         };
 
         Self::new(

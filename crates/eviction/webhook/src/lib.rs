@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -36,9 +36,7 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
-use belay_holds::lifecycle;
 pub use belay_holds::probe::{CANARY_PATH, EVICTION_PATH};
-use belay_holds::view::GroupKind;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::request::Parts;
@@ -56,7 +54,6 @@ use belay_cache::settings::Settings;
 use belay_client::clock::Clock;
 use belay_client::tasks::without_blocking;
 use belay_client::watch::Health;
-use belay_client::watch::discovery::Resources;
 use belay_config::RuleSelector;
 use belay_metrics::Metrics;
 use limits::ReviewMemory;
@@ -108,8 +105,6 @@ pub struct Handlers {
     pub rule_selectors: Arc<Vec<RuleSelector>>,
     /// Reads objects directly from the API server. `None` if there is no API server.
     pub live: Option<LiveReader>,
-    /// The kinds that the API server serves.
-    pub resources: Resources,
     pub recorder: Recorder,
     pub metrics: Arc<Metrics>,
     pub clock: Clock,
@@ -140,7 +135,6 @@ impl Handlers {
             review_memory: ReviewMemory::default(),
             rule_selectors: Arc::default(),
             live: None,
-            resources: Resources::default(),
             recorder,
             metrics,
             clock: Clock::start(),
@@ -159,12 +153,6 @@ impl Handlers {
             .iter()
             .chain(&self.rule_health.pods)
             .find_map(Health::stale_error)
-    }
-
-    /// Returns whether the API server serves the lifecycle API, so that a new pod can list eviction responders.
-    pub fn supports_responders(&self) -> bool {
-        static EVICTION: LazyLock<GroupKind> = LazyLock::new(lifecycle::eviction);
-        self.resources.has(&EVICTION)
     }
 
     /// Returns the index of the first busy rule that selects the pod. No rule selects a pod in an excluded namespace.

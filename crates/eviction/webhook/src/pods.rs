@@ -1,6 +1,6 @@
 //! `POST /mutate/pods`: during a handover, keeps a replacement pod off the held pod's node, and makes its topology spread
-//! ignore the held pod. The pods of a workload that has opted in also get a `preStop` sleep, and Belay as an eviction
-//! responder if the API server supports responders. The default policy adds only a sleep that the user has configured.
+//! ignore the held pod. The pods of a workload that has opted in also get a `preStop` sleep. The default policy
+//! adds only a sleep that the user has configured.
 //!
 //! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
 //! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
@@ -10,13 +10,11 @@ use std::borrow::Cow;
 
 use belay_holds::new_pod::NewPod;
 use belay_holds::node_affinity::{self, AffinityPatch};
-use belay_holds::policy::Consent;
-use belay_holds::{lifecycle, pre_stop, topology_spread};
+use belay_holds::{pre_stop, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::Handlers;
 use super::review::{AdmissionResponse, INITIAL_CAPACITY, Request, append};
@@ -40,7 +38,6 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, NewPod>) -> AdmissionRe
             namespace: request.namespace.as_deref()?,
             workload: &workload,
             pod,
-            is_dry_run: request.is_dry_run(),
         };
         creation.patch()
     });
@@ -69,7 +66,6 @@ struct Creation<'a> {
     /// The qualified name of the workload.
     workload: &'a str,
     pod: &'a NewPod,
-    is_dry_run: bool,
 }
 
 impl Creation<'_> {
@@ -81,7 +77,6 @@ impl Creation<'_> {
             namespace,
             workload,
             pod,
-            ..
         } = *self;
         let index = &handlers.index;
 
@@ -97,25 +92,21 @@ impl Creation<'_> {
             return None;
         }
 
-        let mut additions = Vec::new();
+        let mut operations = Vec::new();
         let mut nodes = Vec::new();
         if is_replacement {
             nodes = index.nodes_to_avoid(namespace, workload, pod);
-            additions.extend(self.spread_without_held_pods().unwrap_or_default());
+            let additions = self.spread_without_held_pods().unwrap_or_default();
+            operations.extend(additions.into_iter().map(PatchOperation::Add));
         }
-        // Without the entry, the last responder calls the eviction API, so the webhook still holds the pod.
-        if matches!(consent, Some(Consent::Owner | Consent::Group)) {
-            additions.extend(self.responder());
-        }
-
-        let mut operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
         if consent.is_some() {
             operations.extend(self.sleep());
         }
 
-        let own_affinity = parse_optional(pod.spec.affinity.as_deref())
-            .ok()?
-            .unwrap_or_default();
+        let own_affinity = match &pod.spec.affinity {
+            Some(raw) => serde_json::from_str(raw.get()).ok()?,
+            None => Value::Null,
+        };
         let affinity = node_affinity::patch(&nodes, &own_affinity);
         if affinity.is_some() {
             handlers.metrics.affinity_added();
@@ -150,22 +141,6 @@ impl Creation<'_> {
         Some(topology_spread::ignore_held_pods(&constraints))
     }
 
-    /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
-    fn responder(&self) -> Option<AddOperation> {
-        if !self.handlers.supports_responders() {
-            return None;
-        }
-
-        let spec = &self.pod.spec;
-        let responders = parse_optional(spec.eviction_responders.as_deref()).ok()?;
-        let group = parse_optional(spec.scheduling_group.as_deref()).ok()?;
-        let operation = lifecycle::entry(responders.as_ref(), group.as_ref())?;
-        if !self.is_dry_run {
-            self.handlers.metrics.responder_added();
-        }
-        Some(operation)
-    }
-
     /// Returns the operations that add the `preStop` sleep, or remove that of an earlier invocation.
     fn sleep(&self) -> Vec<PatchOperation> {
         let index = &self.handlers.index;
@@ -178,10 +153,6 @@ impl Creation<'_> {
             _ => Vec::new(),
         }
     }
-}
-
-fn parse_optional(raw: Option<&RawValue>) -> serde_json::Result<Option<Value>> {
-    raw.map(|raw| serde_json::from_str(raw.get())).transpose()
 }
 
 /// Serializes a JSON Patch that has the affinity's operations, followed by `operations`.

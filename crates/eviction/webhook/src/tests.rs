@@ -21,6 +21,7 @@ use belay_cache::index::{IndexSink, ObservedNode, Policy};
 use belay_cache::subset::{NodeSubset, PodSubset};
 use belay_cache::{project, testing};
 use belay_client::watch::Sink as _;
+use belay_client::watch::discovery::Resources;
 
 /// The endpoint of another capability.
 const OTHER_PATH: &str = "/mutate/other";

@@ -25,14 +25,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_holds::action::{Action, Detachment, Event, HoldLabels, ResponderUpdate};
+use belay_holds::action::{Action, Detachment, Event, HoldLabels};
 use belay_holds::handover::backoff;
 use belay_holds::ownership::Key;
 use belay_holds::view::hold::{HoldSpec, HoldStatus, hold_name};
 use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::Patch;
 use kube::runtime::events::Reporter;
@@ -54,7 +53,7 @@ use belay_metrics::Metrics;
 pub use endpoint_removal::{set_pod_ready, try_unready};
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
-use patches::{responder_patch, template_patch};
+use patches::template_patch;
 pub use pods::{
     EvictionResponse, evict, patch_held_pod, patch_pod, request_eviction, try_held_pod,
     update_held_pod,
@@ -209,7 +208,6 @@ impl Applier {
         match action {
             Action::CreateHold { namespace, spec } => self.create_hold(namespace, spec).await,
             Action::UpdateHold { hold, status } => self.update_hold(hold, status).await,
-            Action::RecordRequest { hold, at } => self.record_request(hold, *at).await,
             Action::DeleteHold { hold } => self.delete_hold(hold).await,
             Action::ArchiveHold { hold, completed_at } => {
                 self.archive_hold(hold, *completed_at).await
@@ -299,7 +297,6 @@ impl Applier {
             Action::EvictReplacement { pod, event } => self.evict_replacement(pod, event).await,
             Action::DeleteOwner { kind, owner } => self.delete_owner(kind, owner).await,
 
-            Action::Respond { eviction, report } => self.respond(eviction, report).await,
             Action::Event(event) => {
                 self.publish_event(event);
                 Ok(None)
@@ -321,13 +318,6 @@ impl Applier {
             .write("EvictionHoldStatus", describe_hold(hold), write)
             .await?;
         Ok(Superseded::from_write(hold, &written))
-    }
-
-    async fn record_request(&self, hold: &ObjectRef, at: Timestamp) -> ActionResult {
-        let write = holds::note_request(&self.client, &hold.namespace, &hold.name, &hold.uid, at);
-        self.write("EvictionHoldStatus", describe_hold(hold), write)
-            .await?;
-        Ok(None)
     }
 
     async fn delete_hold(&self, hold: &ObjectRef) -> ActionResult {
@@ -485,18 +475,6 @@ impl Applier {
             Ok(()) | Err(ApplyError::Gone { .. } | ApplyError::Conflict { .. }) => Ok(None),
             Err(error) => Err(error),
         }
-    }
-
-    /// Writes Belay's entry in the responders of a `lifecycle.k8s.io` Eviction.
-    async fn respond(&self, eviction: &ObjectRef, report: &ResponderUpdate) -> ActionResult {
-        let api: Api<Eviction> = Api::namespaced(self.client.clone(), &eviction.namespace);
-        let params = belay_patch_params();
-        let patch = Patch::Strategic(responder_patch(eviction, report));
-
-        let object = format!("Eviction {}/{}", eviction.namespace, eviction.name);
-        let write = api.patch_status(&eviction.name, &params, &patch);
-        let written = self.write("EvictionStatus", object, write).await?;
-        Ok(Superseded::from_write(eviction, &written.metadata))
     }
 }
 

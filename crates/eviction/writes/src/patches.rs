@@ -1,10 +1,7 @@
-//! Patches for a Deployment's pod template and `minReadySeconds`, and for Eviction status.
+//! Patches for a Deployment's pod template and `minReadySeconds`.
 
-use belay_holds::action::ResponderUpdate;
 use belay_holds::handover::min_ready::{MIN_READY_LABEL, PROPAGATION_SECONDS};
-use belay_holds::lifecycle;
 use belay_holds::view::{ObjectRef, handover};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::surges::precondition_patch;
@@ -40,24 +37,4 @@ pub fn min_ready_patch(deployment: &ObjectRef, seconds: i32) -> serde_json::Valu
     // Removing the field also ends Belay's ownership of it.
     patch["spec"] = json!({ "minReadySeconds": (seconds > 0).then_some(seconds) });
     patch
-}
-
-/// Builds a strategic merge patch that changes only Belay's entry in the list of responders.
-pub(super) fn responder_patch(eviction: &ObjectRef, report: &ResponderUpdate) -> serde_json::Value {
-    let mut responder = json!({ "name": lifecycle::RESPONDER, "message": report.message });
-    let times = [
-        ("heartbeatTime", report.heartbeat),
-        ("expectedCompletionTime", report.expected),
-        ("completionTime", report.completed),
-    ];
-    for (field, time) in times {
-        if let Some(at) = time {
-            responder[field] = json!(Time(at));
-        }
-    }
-
-    json!({
-        "metadata": { "uid": eviction.uid, "resourceVersion": eviction.resource_version },
-        "status": { "responders": [responder] },
-    })
 }

@@ -118,67 +118,17 @@ impl Fixture {
     }
 }
 
-const EVICTION: &str = "PATCH /apis/lifecycle.k8s.io/v1alpha1/namespaces/ci/evictions/e/status";
-const RECORD_REQUEST: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w/status";
-
-#[tokio::test]
-async fn response_patches_only_own_entry_with_preconditions() {
-    let written = Reply::Json(
-        json!({"kind": "Eviction", "apiVersion": "lifecycle.k8s.io/v1alpha1",
-        "metadata": {"name": "e", "uid": "uid of e", "resourceVersion": "8"}, "spec": {"target": {}}}),
-    );
-    let fixture = start_fixture([(EVICTION, written)]).await;
-    let second = |second: i64| Timestamp::from_second(1_796_047_200 + second).unwrap();
-    let report = ResponderUpdate {
-        heartbeat: Some(second(1)),
-        expected: Some(second(600)),
-        completed: None,
-        message: "starting".into(),
-    };
-    let respond = Action::Respond {
-        eviction: object("e"),
-        report,
-    };
-    let (superseded, result) = fixture.applier.perform(&[respond]).await;
-    result.unwrap();
-    assert_eq!(
-        superseded,
-        [Superseded {
-            uid: "uid of e".into(),
-            version: "7".into()
-        }]
-    );
-    let requests = fixture.api.take_requests();
-    assert_eq!(
-        requests[0].content_type, "application/strategic-merge-patch+json",
-        "entries are merged by their names"
-    );
-    let expected = json!({
-        "metadata": {"uid": "uid of e", "resourceVersion": "7"},
-        "status": {"responders": [{"name": "belay.dev/hold", "message": "starting",
-            "heartbeatTime": "2026-11-30T14:00:01Z", "expectedCompletionTime": "2026-11-30T14:10:00Z"}]},
-    });
-    assert_eq!(
-        requests[0].body, expected,
-        "fields that are not reported are not patched"
-    );
-    assert!(fixture.counted("EvictionStatus", "Ok"));
-}
+const NOTE_REQUEST: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w/status";
 
 #[tokio::test]
 async fn last_requested_at_has_no_version_precondition() {
-    let fixture = start_fixture([(RECORD_REQUEST, written_hold("9"))]).await;
+    let fixture = start_fixture([(NOTE_REQUEST, written_hold("9"))]).await;
     let at = Timestamp::from_second(1_796_047_200).unwrap();
-    fixture
-        .perform_one(Action::RecordRequest {
-            hold: object("w"),
-            at,
-        })
+    holds::note_request(&fixture.api.client, "ci", "w", "uid of w", at)
         .await
         .unwrap();
     let expected = json!({"metadata": {"uid": "uid of w"}, "status": {"lastRequestedAt": "2026-11-30T14:00:00Z"}});
     assert_eq!(fixture.api.take_requests()[0].body, expected);
-    assert!(fixture.counted("EvictionHoldStatus", "Ok"));
 }
 
 #[test]

@@ -240,7 +240,7 @@ async fn list_kind(
     let api: Api<DynamicObject> = if group.is_empty() {
         Api::all_with(client.clone(), &core_resource(kind))
     } else {
-        match look_up_with(discovery, &GroupKind::new(group, kind), None).await? {
+        match look_up_with(discovery, &GroupKind::new(group, kind)).await? {
             Some(served) => served.all(client),
             None => return Ok(List::default()),
         }

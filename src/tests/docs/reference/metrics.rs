@@ -21,7 +21,7 @@ const LABEL_VALUES: &str = "\
 [`reasons.json`](schemas/reasons.json) describes those of plans and consolidation commands. These are the others:
 
 - `kind` of `belay_writes_total`: `Certificates`, `ConsolidationPlan`, `ConsolidationPlanStatus`, `Deployment`, `Event`,
-  `EvictionHold`, `EvictionHoldStatus`, `EvictionStatus` (responses to EvictionRequests), `HandoverPolicyStatus`,
+  `EvictionHold`, `EvictionHoldStatus`, `HandoverPolicyStatus`,
   `HorizontalPodAutoscaler`, `Node`, `NodeClaim`, `Owner` (deletions of the owners of idle pods), `Pod` (hints and
   deletion costs), `PodEviction`, `PodStatus` (nominated nodes), `ReplicaSet`, `Rollout` and `ScaledObject`.
 - `phase` of `belay_holds`: `Pending`, `Active`, `Released` and `Completed`.

@@ -52,7 +52,7 @@ fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
     );
     let expected = "image certificate-modes certificates drain-upgrades situations execute cost \
                     karpenter-comparisons karpenter-launches steering upgrade timeouts soak prometheus \
-                    mass-drain busy install rollouts argo-cd descheduler kustomize oldest-kubernetes requests harness \
+                    mass-drain busy install rollouts argo-cd descheduler kustomize oldest-kubernetes harness \
                     chart-keys chart-oracles cost-large doc";
     assert_eq!(remaining.join(" "), expected);
 }
@@ -65,7 +65,7 @@ fn only_the_release_run_builds_kubernetes_for_suites_that_do_not_require_it() {
         ("e2e --all", &[]),
         ("chart --all", &[]),
         ("execute --all", &[Need::NewestKubernetes, Need::Karpenter]),
-        ("requests", &[Need::NewestKubernetes]),
+        ("kustomize", &[Need::NewestKubernetes]),
         ("oldest-kubernetes --all", &[Need::OldestKubernetes]),
         ("oracles --all", &[Need::Oracles]),
     ] {

@@ -122,21 +122,11 @@ impl Resources {
 #[derive(Clone, Debug)]
 pub struct WatchedKind {
     kind: GroupKind,
-    version: Option<&'static str>,
     purpose: Option<&'static str>,
     config: watcher::Config,
 }
 
 impl WatchedKind {
-    /// Pins the kind to one version, because other versions can have different semantics. A kind that is served only in
-    /// other versions is treated as not served.
-    pub fn only_in(kind: GroupKind, version: &'static str) -> Self {
-        Self {
-            version: Some(version),
-            ..kind.into()
-        }
-    }
-
     /// Sets a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
     pub fn with_purpose(self, purpose: &'static str) -> Self {
@@ -167,7 +157,6 @@ impl From<GroupKind> for WatchedKind {
     fn from(kind: GroupKind) -> Self {
         Self {
             kind,
-            version: None,
             purpose: None,
             config: watcher::Config::default(),
         }
@@ -190,26 +179,11 @@ pub fn follow<V: Send + 'static>(
     health
 }
 
-/// Tracks whether a kind is served, without watching its objects. Ready once that is known.
-pub fn track_served(
-    watches: &Watches,
-    resources: Resources,
-    kind: impl Into<WatchedKind>,
-) -> Health {
-    let discovery = KindDiscovery::new(watches, resources, kind.into());
-    let health = discovery.health.clone();
-    watches
-        .tasks
-        .spawn("API discovery", discovery.track_served());
-    health
-}
-
 /// The periodic discovery of one kind.
 struct KindDiscovery {
     client: Client,
     resources: Resources,
     kind: GroupKind,
-    version: Option<&'static str>,
     config: watcher::Config,
     health: Health,
     stop: CancellationToken,
@@ -227,34 +201,9 @@ impl KindDiscovery {
             client: watches.client.clone(),
             resources,
             kind: target.kind,
-            version: target.version,
             config: target.config,
             health: Health::new(Arc::clone(&what), watches.metrics.failing(what)),
             stop: watches.stop.clone(),
-        }
-    }
-
-    async fn track_served(self) {
-        let mut pauses = watch::backoff();
-        while !self.stop.is_cancelled() {
-            let pause = match self.look_up().await {
-                Ok(served) => {
-                    pauses = watch::backoff();
-                    let pause = if served.is_some() {
-                        SERVED_KIND_INTERVAL
-                    } else {
-                        MISSING_KIND_INTERVAL
-                    };
-                    self.resources.set(&self.kind, served);
-                    self.health.mark_absent();
-                    pause
-                }
-                Err(problem) => {
-                    self.report_failed_lookup(&problem);
-                    pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
-                }
-            };
-            self.sleep(pause).await;
         }
     }
 
@@ -374,8 +323,7 @@ impl KindDiscovery {
     }
 
     async fn look_up(&self) -> Result<Option<ServedKind>, String> {
-        let documents = Documents::new(&self.client);
-        let lookup = look_up_with(&documents, &self.kind, self.version);
+        let lookup = look_up(&self.client, &self.kind);
         match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
             Ok(Ok(served)) => Ok(served),
             Ok(Err(error)) => Err(crate::connection::describe(&error)),
@@ -389,20 +337,15 @@ impl KindDiscovery {
 
 /// Looks up a kind in its group's versions, starting with the preferred version.
 pub async fn look_up(client: &Client, kind: &GroupKind) -> kube::Result<Option<ServedKind>> {
-    look_up_with(&Documents::new(client), kind, None).await
+    look_up_with(&Documents::new(client), kind).await
 }
 
-/// Looks up a kind, restricted to the version `only` if that is set.
+/// Like [`look_up`], with discovery documents that several lookups can share.
 pub async fn look_up_with(
     documents: &Documents<'_>,
     kind: &GroupKind,
-    only: Option<&str>,
 ) -> kube::Result<Option<ServedKind>> {
     for version in group_versions(documents, kind).await? {
-        if only.is_some_and(|only| only != version) {
-            continue;
-        }
-
         let gvk = GroupVersionKind::gvk(&kind.group, &version, &kind.kind);
         let resources = if kind.group.is_empty() {
             documents.client.list_core_api_resources(&version).await

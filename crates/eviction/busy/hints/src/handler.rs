@@ -1,6 +1,5 @@
-//! `POST /mutate/busy`: adds the initial hints to a new pod, and registers Belay as its eviction responder if the API
-//! server supports responders. A hint is an annotation or label, such as `safe-to-evict`, that tells other tools
-//! whether they may disrupt the pod.
+//! `POST /mutate/busy`: adds the initial hints to a new pod. A hint is an annotation or label, such as `safe-to-evict`,
+//! that tells other tools whether they may disrupt the pod.
 //!
 //! The handler only adds missing keys, and only to pods that a busy rule selects. A malformed request is allowed unchanged.
 
@@ -10,7 +9,6 @@ mod tests;
 use std::collections::BTreeMap;
 
 use belay_busy_rules::{StateInputs, create};
-use belay_holds::lifecycle;
 use belay_holds::ownership::Key;
 use belay_webhook::Handler;
 use belay_webhook::pods::has_annotation_capacity;
@@ -21,7 +19,6 @@ use kube::api::DynamicObject;
 use serde_json::json;
 
 use belay_cache::project;
-use belay_cache::project::busy::MIRROR_ANNOTATION;
 use belay_webhook::Handlers;
 use belay_webhook::pods::{add_to_metadata, encode};
 use belay_webhook::review::{AdmissionResponse, Request};
@@ -59,47 +56,18 @@ fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
         return AdmissionResponse::default();
     };
 
-    let mut operations = Vec::new();
-    if let Some(hints) = initial_hints(handlers, rule_index, &pod)
-        && !hints.is_empty()
-        && has_annotation_capacity(&pod.metadata)
-    {
-        operations = hints_patch(&pod.metadata, &hints);
-        if !request.is_dry_run() {
-            handlers.metrics.hints_added_on_create();
-        }
-    }
-    if let Some(operation) = responder_operation(handlers, &pod) {
-        operations.push(operation);
-        if !request.is_dry_run() {
-            handlers.metrics.responder_added();
-        }
-    }
-
-    if operations.is_empty() {
+    let hints = initial_hints(handlers, rule_index, &pod).unwrap_or_default();
+    if hints.is_empty() || !has_annotation_capacity(&pod.metadata) {
         return AdmissionResponse::default();
     }
+
+    if !request.is_dry_run() {
+        handlers.metrics.hints_added_on_create();
+    }
     AdmissionResponse {
-        patch: encode(operations),
+        patch: encode(hints_patch(&pod.metadata, &hints)),
         ..AdmissionResponse::default()
     }
-}
-
-/// Returns the operation that adds Belay to the pod's `spec.evictionResponders`, if the API server supports responders
-/// and the pod can get the entry.
-fn responder_operation(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
-    let is_mirror = pod
-        .metadata
-        .annotations
-        .as_ref()
-        .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION));
-    if is_mirror || !handlers.supports_responders() {
-        return None;
-    }
-
-    // The patch would fail unless `spec` is an object.
-    let spec = pod.data.get("spec")?.as_object()?;
-    lifecycle::entry(spec.get("evictionResponders"), spec.get("schedulingGroup"))
 }
 
 /// Parses the pod and sets its namespace from the request. Returns `None` if it has neither `name` nor `generateName`.

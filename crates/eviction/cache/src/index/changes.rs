@@ -41,7 +41,6 @@ pub(super) struct Affected {
     pub(super) workloads: Vec<WorkloadKey>,
     pub(super) policies: Vec<Box<str>>,
     pub(super) pods: Vec<PodKey>,
-    pub(super) requests: Vec<PodKey>,
     pub(super) removals: Vec<PodRemoval>,
 }
 
@@ -78,9 +77,6 @@ impl Affected {
         }
         for key in self.pods {
             dirty.mark_pod(key);
-        }
-        for key in self.requests {
-            dirty.mark_request(key);
         }
         for removal in self.removals {
             dirty.add_removal(removal);

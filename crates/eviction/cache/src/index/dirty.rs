@@ -1,4 +1,4 @@
-//! The workloads, pods, Evictions and policy namespaces that changed since the controller last reconciled them.
+//! The workloads, pods and policy namespaces that changed since the controller last reconciled them.
 //!
 //! These are sets rather than queues. A workload that changes a hundred times while the controller is busy is
 //! reconciled once, and memory is bounded by the number of keys. Only pod removals are queued individually.
@@ -82,13 +82,11 @@ struct Inner {
     workloads: Mutex<BTreeSet<WorkloadKey>>,
     policies: Mutex<BTreeSet<Box<str>>>,
     pods: Mutex<BTreeSet<PodKey>>,
-    requests: Mutex<BTreeSet<PodKey>>,
     removals: Mutex<Vec<PodRemoval>>,
     removals_added: Notify,
     workloads_changed: Notify,
     policies_changed: Notify,
     pods_changed: Notify,
-    requests_changed: Notify,
 }
 
 impl Dirty {
@@ -139,22 +137,6 @@ impl Dirty {
     /// Waits until a pod changed.
     pub async fn pods_changed(&self) {
         self.inner.pods_changed.notified().await;
-    }
-
-    /// Marks the Evictions of the pod with this name for reconciliation.
-    pub fn mark_request(&self, key: PodKey) {
-        self.inner.requests.lock().insert(key);
-        self.inner.requests_changed.notify_one();
-    }
-
-    /// Takes the pods of all changed Evictions.
-    pub fn take_requests(&self) -> BTreeSet<PodKey> {
-        std::mem::take(&mut *self.inner.requests.lock())
-    }
-
-    /// Waits until an Eviction changed.
-    pub async fn requests_changed(&self) {
-        self.inner.requests_changed.notified().await;
     }
 
     pub(super) fn add_removal(&self, removal: PodRemoval) {

@@ -377,13 +377,11 @@ impl Indexed for HoldView {
         state.holds.clear();
         state.holds_by_workload.clear();
         state.busy.holds_by_pod.clear();
-        state.requests.clear_holds();
     }
 
     fn put(self, state: &mut State, affected: &mut Affected) {
         forget_hold(state, &self, affected);
         enqueue_for_hold(&self, affected);
-        state.requests.put_hold(&self, affected);
 
         let name: Box<str> = self.name.as_str().into();
         match self.spec.reason {
@@ -410,7 +408,6 @@ impl Indexed for HoldView {
         affected
             .pods
             .extend(state.busy.holds_by_pod.keys().cloned());
-        affected.requests.extend(state.requests.pods());
     }
 }
 
@@ -420,7 +417,7 @@ fn workload_of(hold: &HoldView) -> WorkloadKey {
     WorkloadKey::new(&hold.namespace, &name)
 }
 
-pub(super) fn victim_of(hold: &HoldView) -> PodKey {
+fn victim_of(hold: &HoldView) -> PodKey {
     PodKey::new(&hold.namespace, &hold.spec.victim_name)
 }
 
@@ -430,7 +427,6 @@ fn forget_hold(state: &mut State, hold: &HoldView, affected: &mut Affected) {
         return;
     };
     enqueue_for_hold(&removed, affected);
-    state.requests.take_hold(&removed, affected);
 
     let name = removed.name.as_str();
     match removed.spec.reason {

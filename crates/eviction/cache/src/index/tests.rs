@@ -4,7 +4,6 @@ mod autoscalers;
 mod changes;
 mod new_pods;
 mod nodes;
-mod requests;
 mod stranded;
 
 use belay_holds::view::{

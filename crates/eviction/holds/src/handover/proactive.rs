@@ -315,8 +315,7 @@ fn should_withdraw(
     }
 
     let is_signal_gone = !is_triggered_by_node(input, &hold.spec.victim_node);
-    is_scale_hold_expired(input, settings, hold)
-        || (is_signal_gone && !has_begun(hold, Some(workload)))
+    is_scale_hold_expired(input, settings, hold) || (is_signal_gone && !has_begun(hold, workload))
 }
 
 /// Returns whether a proactive Scale hold has reached its deadline.
@@ -328,10 +327,10 @@ fn is_scale_hold_expired(input: &Input<'_>, settings: &Settings, hold: &HoldView
 }
 
 /// Returns whether the handover has made changes that deleting the hold would not undo.
-pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
+pub(super) fn has_begun(hold: &HoldView, workload: &Workload<'_>) -> bool {
     let is_recorded_on_hold =
         hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
-    is_recorded_on_hold || workload.is_some_and(|workload| is_recorded_on_workload(hold, workload))
+    is_recorded_on_hold || is_recorded_on_workload(hold, workload)
 }
 
 /// Returns whether a detached pod, a restart's record or a surge record shows the hold's handover.

@@ -24,7 +24,7 @@ pub(super) fn release_holds(
         let Some(victim) = victim.filter(|victim| victim.is_active()) else {
             continue;
         };
-        if hold.status.phase.is_released() || proactive::has_begun(hold, Some(workload)) {
+        if hold.status.phase.is_released() || proactive::has_begun(hold, workload) {
             continue;
         }
 

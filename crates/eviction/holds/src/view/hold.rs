@@ -1,6 +1,6 @@
 //! The view of an EvictionHold and its phases.
 //!
-//! The phases follow `lifecycle.k8s.io` (KEP-4563): Pending, Active, Released, Completed. A release is never reversed.
+//! The phases are Pending, Active, Released and Completed. A release is never reversed.
 //! The pod's next drain gets a new hold ([`crate::drain`]).
 
 use jiff::{SignedDuration, Timestamp};
@@ -71,8 +71,6 @@ pub enum HoldTrigger {
     Eviction,
     /// The pod's node is about to be removed, and it has a deadline or the policy has `trigger: OnDoom`.
     NodeRemoval,
-    /// A `lifecycle.k8s.io` EvictionRequest targets the pod.
-    EvictionRequest,
 }
 
 impl HoldTrigger {
@@ -81,7 +79,6 @@ impl HoldTrigger {
         match self {
             Self::Eviction => "Eviction",
             Self::NodeRemoval => "Doom",
-            Self::EvictionRequest => "EvictionRequest",
         }
     }
 }

@@ -16,7 +16,7 @@ pub fn nested_maps() -> String {
 }
 
 /// Returns values for the `object` of a request, each with its name.
-pub fn unparsable_objects() -> [(&'static str, String); 9] {
+pub fn unparsable_objects() -> [(&'static str, String); 8] {
     let huge = "x".repeat(1 << 20);
     [
         ("deep lists", nested()),
@@ -35,10 +35,6 @@ pub fn unparsable_objects() -> [(&'static str, String); 9] {
         (
             "deep affinity",
             format!(r#"{{"spec": {{"affinity": {}}}}}"#, nested_maps()),
-        ),
-        (
-            "deep responders",
-            format!(r#"{{"spec": {{"evictionResponders": {}}}}}"#, nested()),
         ),
         (
             "a duplicate key",

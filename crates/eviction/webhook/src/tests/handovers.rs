@@ -1,5 +1,10 @@
 //! Tests for reviews of pods that a HandoverPolicy protects.
 
+use belay_cache::index::WorkloadKey;
+use belay_holds::action::Action;
+use belay_holds::handover::{self, HandoverRules};
+use belay_holds::view::hold::{Outcome, Phase};
+use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
@@ -59,6 +64,69 @@ async fn dry_run_is_allowed_with_warning_and_no_hold() {
         "{response}"
     );
     assert!(webhook.records.try_recv().is_err());
+}
+
+/// Returns a webhook whose cache has a hold as Belay 0.8.0 stored it for an EvictionRequest with two requesters.
+fn webhook_with_eviction_request_hold(deadline: Timestamp) -> Webhook {
+    let requested_at = deadline - SignedDuration::from_mins(2);
+    let hold = json!({
+        "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
+        "metadata": {"namespace": "default", "name": "web-d7f965486-ppzlz-p", "uid": "e", "creationTimestamp": requested_at},
+        "spec": {
+            "victim": {"name": "web-d7f965486-ppzlz", "uid": "p", "node": "node-1", "templateHash": "d7f965486"},
+            "workload": {"group": "apps", "kind": "Deployment", "name": "web", "uid": "d"},
+            "reason": "Handover", "trigger": "EvictionRequest", "evictor": "acme.io/repair,acme.io/upgrade",
+            "requestedAt": requested_at, "deadline": deadline,
+        },
+        "status": {"phase": "Active"},
+    });
+
+    let webhook = protected_webhook();
+    let hold = project::hold(&serde_json::from_value(hold).unwrap());
+    IndexSink(webhook.handlers.index.clone()).apply(hold);
+    webhook
+}
+
+/// Returns the controller's actions for the Deployment `web`.
+fn controller_actions(webhook: &Webhook, now: Timestamp) -> Vec<Action> {
+    let index = &webhook.handlers.index;
+    let key = WorkloadKey::new("default", "web");
+    let default_policy = belay_config::DefaultPolicy::default();
+    let plan = index.with_workload(&key, &default_policy, |workload, protection, holds| {
+        let input = handover::plan::Input {
+            workload,
+            protection,
+            holds,
+            live: None,
+            outlook: None,
+            is_karpenter_outdated: None,
+            trials: &[],
+            refused: None,
+            rules: &HandoverRules::default(),
+            now,
+        };
+        handover::reconcile(&input)
+    });
+    plan.unwrap().sequences.concat()
+}
+
+#[tokio::test]
+async fn stored_hold_of_an_eviction_request_ends_at_its_deadline() {
+    let now = Clock::wall();
+
+    let open = webhook_with_eviction_request_hold(now + SignedDuration::from_mins(1));
+    assert_eq!(open.review(EVICTION_PATH, EVICTION).await["allowed"], false);
+
+    let expired = webhook_with_eviction_request_hold(now - SignedDuration::from_secs(5));
+    let response = expired.review(EVICTION_PATH, EVICTION).await;
+    assert_eq!(response["allowed"], true, "{response}");
+
+    let actions = controller_actions(&expired, now);
+    let Some(Action::UpdateHold { status, .. }) = actions.first() else {
+        panic!("{actions:?}")
+    };
+    assert_eq!(status.phase, Phase::Released);
+    assert_eq!(status.outcome, Some(Outcome::Expired));
 }
 
 /// Returns whether an update of the hold's `status.lastRequestedAt` was queued.

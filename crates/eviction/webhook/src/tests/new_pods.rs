@@ -1,8 +1,6 @@
 //! Tests for what the webhook adds to a new pod, depending on who has consented to it.
 
 use belay_cache::subset::{DeploymentSubset, ServiceSubset};
-use belay_client::watch::discovery::ServedKind;
-use belay_holds::lifecycle;
 use belay_holds::policy::HANDOVER_ANNOTATION;
 use belay_kube_rules::annotations::PRE_STOP_SECONDS;
 
@@ -12,7 +10,6 @@ const ONE_VALUE: &str = "evictionHold: {defaultPolicy: {enabled: true}}";
 const WITH_SLEEP: &str = "evictionHold: {defaultPolicy: {enabled: true, preStopSeconds: 5}}";
 
 /// Returns a webhook whose cache has the Deployment `web` with these annotations, its Service, and no HandoverPolicy.
-/// The API server supports eviction responders.
 fn webhook_with(config: &str, annotations: &Value) -> Webhook {
     let webhook = Webhook::new(&testing::config(config));
     webhook.cache_deployment();
@@ -25,10 +22,6 @@ fn webhook_with(config: &str, annotations: &Value) -> Webhook {
     sink.delete(Webhook::policy(&json!({"targetRef": {"name": "web"}})));
     sink.apply(project::deployment(&deployment));
     sink.apply(project::selectors::service(&service));
-
-    let kind = lifecycle::eviction();
-    let served = ServedKind::new(&kind, lifecycle::VERSION, "evictions");
-    webhook.handlers.resources.set(&kind, Some(served));
     webhook
 }
 
@@ -100,7 +93,7 @@ async fn default_policy_changes_pods_only_until_the_release() {
 }
 
 #[tokio::test]
-async fn sleep_needs_an_opt_in_or_a_number_and_the_responder_an_opt_in() {
+async fn sleep_needs_an_opt_in_or_a_number() {
     struct Case {
         seconds: &'static str,
         by_default: Option<i64>,
@@ -128,12 +121,10 @@ async fn sleep_needs_an_opt_in_or_a_number_and_the_responder_an_opt_in() {
 
         let pod = admit(&webhook_with(&config, &json!({})), &new_pod()).await;
         assert_eq!(sleeps(&pod), [case.by_default], "{config}");
-        assert!(pod["spec"]["evictionResponders"].is_null(), "{config}");
 
         let opt_in = json!({HANDOVER_ANNOTATION: "Auto"});
         let pod = admit(&webhook_with(&config, &opt_in), &new_pod()).await;
         assert_eq!(sleeps(&pod), [case.with_annotation], "{config}");
-        assert!(pod["spec"]["evictionResponders"].is_array(), "{config}");
     }
 }
 

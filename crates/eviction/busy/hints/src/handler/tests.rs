@@ -1,7 +1,5 @@
 //! Tests for `POST /mutate/busy`.
 
-mod responders;
-
 use std::collections::BTreeMap;
 
 use belay_busy_rules::hints;

@@ -4,7 +4,6 @@ use belay_busy_rules::reconcile::NodeDrain;
 use belay_config::DefaultPolicy;
 use belay_holds::node_removal::Signals;
 use belay_holds::policy::{Settings, Trigger};
-use belay_holds::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;
@@ -242,10 +241,15 @@ fn replacement_pod_query_lists_nodes_being_removed() {
     let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    let mut handover_hold = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
-    handover_hold.spec.workload = WorkloadRef::deployment("x", "u");
-    handover_hold.spec.victim_node = "a".into();
-    sink.apply(handover_hold);
+    let hold = json!({
+        "metadata": {"namespace": "n", "name": "x-hold"},
+        "spec": {
+            "victim": {"name": "x", "uid": "p", "node": "a"},
+            "workload": {"kind": "Deployment", "name": "x", "uid": "u"},
+            "reason": "Handover", "requestedAt": START, "deadline": START,
+        },
+    });
+    sink.apply(project::hold(&serde_json::from_value(hold).unwrap()));
 
     let nodes_to_avoid =
         |pod| index.nodes_to_avoid("n", "x", &serde_json::from_value(pod).unwrap());

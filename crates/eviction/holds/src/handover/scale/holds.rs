@@ -308,8 +308,7 @@ fn is_running_live(live: &[LivePod], uid: &str) -> bool {
         .any(|live| live.pod.is_active() && &*live.pod.uid == uid)
 }
 
-/// Returns whether the hold continues without eviction requests because its node is being removed. This is not needed
-/// for an EvictionRequest, whose responder keeps renewing the request.
+/// Returns whether the hold continues without eviction requests because its node is being removed.
 fn is_for_ongoing_node_removal(workload: &Workload<'_>, hold: &HoldView) -> bool {
     let is_proactive = hold.spec.trigger == HoldTrigger::NodeRemoval
         && has_proactive_signal(workload, &hold.spec.victim_node);

@@ -79,11 +79,6 @@ fn request_after_abandon_after_gets_new_deadline() {
             None,
         ),
         (
-            "an EvictionRequest was active until the release",
-            with_trigger(HoldTrigger::EvictionRequest, expired(389)),
-            None,
-        ),
-        (
             "protection was disabled and re-enabled, so the drain's original deadline applies",
             request_after_release(Outcome::NotNeeded, 40),
             Some(60),

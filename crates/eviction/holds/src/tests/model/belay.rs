@@ -374,9 +374,7 @@ impl World {
             | Action::UpdateSurgeRecord { .. }
             | Action::CopySurge { .. }
             | Action::RestoreMinReady { .. }
-            | Action::Scale { .. }
-            | Action::RecordRequest { .. }
-            | Action::Respond { .. }) => {
+            | Action::Scale { .. }) => {
                 panic!("unexpected action for a Restart handover: {other:?}")
             }
         }

@@ -218,17 +218,6 @@ fn unrequested_hold_is_deleted_instead_of_released() {
 }
 
 #[test]
-fn withdrawn_eviction_request_ends_surge() {
-    let stage = Stage::surged(&["a"], 1)
-        .apply_status_updates()
-        .with(|stage| {
-            stage.holds[0].spec.trigger = HoldTrigger::EvictionRequest;
-            stage.now = after(360);
-        });
-    assert_eq!(stage.words()[0][0], "Deployment: 3, no record");
-}
-
-#[test]
 fn surge_ends_when_pod_and_hold_are_deleted() {
     let deleted = Stage::surged(&["a"], 1).with(|stage| stage.holds.clear());
     let gone = deleted.clone().with(|stage| drop(stage.pods.remove(0)));
