@@ -141,6 +141,9 @@ evictionHold:
     # Seconds of the `preStop` sleep that new pods get if a Service selects them and they have no hook. 0 disables it.
     # If null, the default policy adds no sleep, and a workload with the annotation gets 5 seconds.
     preStopSeconds: null
+    # Field managers whose cordon shows a client that does not retry, so that its evictions are not held. The default is
+    # that of Ansible's k8s_drain, which other Python clients share.
+    nonRetryingManagers: [OpenAPI-Generator]
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
 # message are unset by default. All other values shown are the defaults.

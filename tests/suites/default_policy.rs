@@ -5,6 +5,7 @@
 mod comparison;
 mod descheduler;
 mod endpoints;
+mod harm;
 mod history;
 mod load;
 mod new_pods;

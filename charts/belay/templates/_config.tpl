@@ -41,6 +41,10 @@ evictionHold:
     {{- if not (kindIs "invalid" $hold.defaultPolicy.preStopSeconds) }}
     preStopSeconds: {{ int $hold.defaultPolicy.preStopSeconds }}
     {{- end }}
+    {{- /* The default is omitted, because the previous version cannot read this key during an upgrade. */}}
+    {{- if ne (toJson $hold.defaultPolicy.nonRetryingManagers) (toJson (list "OpenAPI-Generator")) }}
+    nonRetryingManagers: {{ toJson ($hold.defaultPolicy.nonRetryingManagers | default list) }}
+    {{- end }}
     {{- with $hold.defaultPolicy.exclude }}
     exclude: {{ toJson . }}
     {{- end }}

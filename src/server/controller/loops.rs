@@ -14,6 +14,7 @@ use belay_cache::live::probe::Prober;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::trust::Trust;
 use belay_config::CertsMode;
+use belay_controllers::policies::quotas::Quotas;
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
     OwnPod, Shared, certificates, config_check, handover, history, policies, probe, standby,
@@ -32,7 +33,8 @@ pub(super) fn start(
         process,
         shared,
     };
-    let handover = factory.handover();
+    let quotas = factory.quotas();
+    let handover = factory.handover(quotas.clone());
     let busy = factory.busy();
     let mut tasks = plans::start(
         process,
@@ -42,7 +44,7 @@ pub(super) fn start(
     );
     let costs = factory.deletion_costs();
     let probe = factory.probe();
-    let policies = factory.policies(probe.as_ref());
+    let policies = factory.policies(quotas, probe.as_ref());
     let certificates = factory.certificates();
 
     let terminate = || process.terminate.clone();
@@ -88,15 +90,23 @@ struct ControllerFactory<'a> {
 }
 
 impl ControllerFactory<'_> {
+    fn quotas(&self) -> Quotas {
+        let quotas = Quotas::new(self.shared.dirty.clone());
+        if self.process.config.eviction_hold.enabled {
+            quotas.watch(&self.process.watches);
+        }
+        quotas
+    }
+
     /// Creates the controller that runs handovers.
-    fn handover(&self) -> handover::Controller {
+    fn handover(&self, quotas: Quotas) -> handover::Controller {
         let namespace = &self.options.namespace;
         let cost_exclusions = CostExclusions::new(
             self.process.config.rules(namespace),
             &self.process.rule_selectors,
             self.shared.index.rules(),
         );
-        handover::Controller::new(self.shared.clone(), cost_exclusions)
+        handover::Controller::new(self.shared.clone(), cost_exclusions, quotas)
     }
 
     /// Creates the controller that maintains the hints on busy pods.
@@ -150,13 +160,8 @@ impl ControllerFactory<'_> {
     }
 
     /// Creates the controller that maintains the status of HandoverPolicies.
-    fn policies(&self, probe: Option<&probe::Controller>) -> policies::Controller {
+    fn policies(&self, quotas: Quotas, probe: Option<&probe::Controller>) -> policies::Controller {
         let config = &self.process.config;
-        let quotas = policies::quotas::Quotas::new(self.shared.dirty.clone());
-        if config.eviction_hold.enabled {
-            quotas.watch(&self.process.watches);
-        }
-
         let own_deployment = WorkloadKey::for_controller(config, &self.options.namespace);
         policies::Controller::new(self.shared.clone(), own_deployment, quotas, probe)
     }

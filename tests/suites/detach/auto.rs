@@ -89,46 +89,19 @@ fn eviction_with_a_shorter_grace_period() {
     detach("grace", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let scene = Scene::create(ns.web("web").pre_stop(600).grace(600), "handover: Auto").await?;
-        ensure_detached_because(scene, "GracePeriod", &["--grace-period=5"]).await
-    });
-}
-
-async fn drain_while_reverting(
-    ns: &Namespace,
-    replicas: i32,
-    is_visibly_managed: bool,
-) -> anyhow::Result<()> {
-    ns.nodes(1).await?;
-    let mut web = web(ns, replicas);
-    if is_visibly_managed {
-        web = web.annotation(
-            "argocd.argoproj.io/tracking-id",
-            "shop:apps/Deployment:shop/web",
-        );
-    }
-    let scene = Scene::create(web, "handover: Auto").await?;
-    ns.nodes(1).await?;
-    let reason = if is_visibly_managed {
-        "ManagedWorkload"
-    } else {
-        "Preferred"
-    };
-    tokio::select! {
-        result = revert_drift(ns, replicas as usize, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
-        result = ensure_detached_because(scene, reason, &[]) => result,
-    }
-}
-
-#[test]
-fn deployment_that_a_gitops_tool_visibly_manages() {
-    detach("managed", async |ns: &Namespace| {
-        Box::pin(drain_while_reverting(ns, 2, true)).await
+        ensure_detached_because(scene, "Preferred", &["--grace-period=5"]).await
     });
 }
 
 #[test]
 fn deployment_whose_drift_another_tool_reverts() {
     detach("reverted", async |ns: &Namespace| {
-        Box::pin(drain_while_reverting(ns, 1, false)).await
+        ns.nodes(1).await?;
+        let scene = Scene::create(web(ns, 2), "handover: Auto").await?;
+        ns.nodes(1).await?;
+        tokio::select! {
+            result = revert_drift(ns, 2, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
+            result = Box::pin(ensure_detached_because(scene, "Preferred", &[])) => result,
+        }
     });
 }

@@ -115,13 +115,6 @@ fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
 
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(
-            hold["status"]["message"]
-                .as_str()
-                .unwrap_or_default()
-                .contains("restart was rolled back"),
-            "{hold}"
-        );
         ns.eventually(
             "the pod template is reverted and the original pod still serves",
             SOON,

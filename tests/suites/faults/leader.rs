@@ -54,13 +54,7 @@ fn leader_killed_before_the_restart_restarts_the_workload_once() {
         let body = async {
             let drain = scene.drain(ns).await?;
             let hold = hold_in_phase(ns, &scene.victim, "Active").await?;
-            ensure!(
-                matches!(
-                    hold["status"]["reason"].as_str(),
-                    Some("Restarting" | "RestartRefused")
-                ),
-                "{hold}"
-            );
+            ensure!(hold["status"]["reason"] == "AwaitingRestart", "{hold}");
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };

@@ -151,7 +151,7 @@ rules:
     resources: [events]
     verbs: [create, patch]
   {{- if .Values.evictionHold.enabled }}
-  # Reports in a policy's status that a quota has no room for the replacement pod.
+  # Shows whether a quota has room for the replacement pod.
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [list, watch]

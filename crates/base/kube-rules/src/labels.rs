@@ -14,6 +14,16 @@ pub const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 /// Purchase option of a Karpenter node: `on-demand`, `spot` or `reserved`.
 pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 
+/// The labels of a Spot instance on AWS. EKS managed node groups and Karpenter set the first two. The others are conventions
+/// for self-managed nodes, such as that of aws-samples/eks-workshop.
+pub const AWS_SPOT: [(&str, &str); 5] = [
+    ("eks.amazonaws.com/capacityType", "SPOT"),
+    (CAPACITY_TYPE, "spot"),
+    ("node.kubernetes.io/lifecycle", "spot"),
+    ("lifecycle", "Ec2Spot"),
+    ("node-role.kubernetes.io/spot-worker", "true"),
+];
+
 /// Marks the nodes that run etcd in k3s, RKE and RKE2. A dedicated etcd node has no other role (k3s documentation,
 /// "Managing Server Roles").
 pub const ETCD_ROLE: &str = "node-role.kubernetes.io/etcd";

@@ -35,12 +35,12 @@ use belay_holds::view::hold::{
 };
 use belay_holds::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_holds::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, ObjectRef, PodPhase, PodView,
-    Preemption, ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
+    DeploymentStatus, DeploymentView, IntOrPercent, NodeTraits, NodeView, ObjectRef, PodPhase,
+    PodView, Preemption, ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
 };
 use belay_kube_rules::annotations::{DEPLOYMENT_REVISION, ROLLOUT_REVISION};
-use belay_kube_rules::managers::{Manager, Owner};
 use belay_kube_rules::taints::UNREACHABLE;
+use belay_kube_rules::{labels, node_pool};
 use belay_objects::{IntOrText, LabelSelector, PodCondition, Toleration};
 use belay_resources as api;
 use jiff::{SignedDuration, Timestamp};
@@ -311,11 +311,31 @@ pub fn node(node: &NodeSubset) -> NodeView {
             .collect(),
         preemption: message(conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::parse),
         unreachable,
+        traits: node_traits(node),
         conditions: conditions
             .iter()
             .filter(|condition| condition.status == "True" && condition.type_ != "Ready")
             .map(|condition| condition.type_.as_str().into())
             .collect(),
+    }
+}
+
+fn node_traits(node: &NodeSubset) -> NodeTraits {
+    let meta = &node.metadata;
+    let label = |key: &str| meta.labels.as_ref()?.get(key).map(String::as_str);
+
+    // Karpenter uses the same label with every provider.
+    let provider = &node.spec.provider_id;
+    let may_be_aws = provider.is_empty() || provider.starts_with("aws:");
+    let mut spot_labels = labels::AWS_SPOT.into_iter();
+
+    let mut entries = meta.managed_fields.iter().flatten();
+    let cordon = entries.find(|entry| busy::owns_field(entry, "spec.unschedulable"));
+
+    NodeTraits {
+        is_aws_spot: may_be_aws && spot_labels.any(|(key, value)| label(key) == Some(value)),
+        is_in_node_group: node_pool::from_labels(label).is_some(),
+        cordon_manager: cordon.and_then(|entry| Some(entry.manager.as_deref()?.into())),
     }
 }
 
@@ -421,20 +441,6 @@ fn query(labels: &LabelSelector) -> String {
         .unwrap_or_default()
 }
 
-fn manager(meta: &ObjectMeta) -> Option<&'static str> {
-    let value_of = |key: &str| {
-        annotation(meta, key).or_else(|| meta.labels.as_ref()?.get(key).map(String::as_str))
-    };
-    let owners = meta.owner_references.iter().flatten().map(|owner| Owner {
-        kind: &owner.kind,
-        name: &owner.name,
-        is_controller: owner.controller == Some(true),
-    });
-
-    let namespace = meta.namespace.as_deref().unwrap_or_default();
-    Manager::find(namespace, value_of, owners)?.reconciler
-}
-
 /// Projects a Deployment, including the handover and surge records that Belay stored in its metadata.
 pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
     let meta = &deployment.metadata;
@@ -454,7 +460,6 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
 
     DeploymentView {
         has_failed_rollout,
-        manager: manager(meta),
         failure: failure.map(|failure| truncate_message(&failure.message)),
         kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),

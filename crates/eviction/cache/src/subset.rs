@@ -216,6 +216,21 @@ pub struct StatefulSetSubset {
     pub metadata: ObjectMeta,
 }
 
+/// A StatefulSet, with the fields that determine how much quota its missing pods need.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = StatefulSet)]
+pub struct StatefulSetPods {
+    pub metadata: ObjectMeta,
+    pub spec: WorkloadSpec<PodTemplate>,
+    #[serde(default)]
+    pub status: WorkloadStatus,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+pub struct PodTemplate {
+    pub spec: belay_objects::PodSpec,
+}
+
 /// A Service.
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Service)]

@@ -21,6 +21,10 @@ const MIN_ABANDON_AFTER: Duration = Duration::from_secs(270);
 /// The longest `preStopSeconds`, as in a HandoverPolicy.
 const MAX_PRE_STOP_SECONDS: u32 = 300;
 
+/// The field manager of Ansible's `kubernetes.core.k8s_drain`, which fails at the first denial
+/// (ansible-collections/kubernetes.core#474). It is the default user agent of the Python client.
+const ANSIBLE_MANAGER: &str = "OpenAPI-Generator";
+
 /// The cluster's default policy, in the form that decisions read.
 #[derive(Clone, Debug, Default)]
 pub struct DefaultPolicy {
@@ -78,6 +82,8 @@ pub struct DefaultPolicyConfig {
     pub on_blocked: api::OnBlocked,
     /// The `preStop` sleep that new pods get. 0 disables it. If unset, only workloads with the annotation get one.
     pub pre_stop_seconds: Option<u32>,
+    /// The field managers whose cordon shows a client that does not retry a denied eviction.
+    pub non_retrying_managers: Vec<String>,
 }
 
 impl Default for DefaultPolicyConfig {
@@ -94,6 +100,7 @@ impl Default for DefaultPolicyConfig {
             max_detached_pods: policy::DEFAULT_MAX_DETACHED_PODS,
             on_blocked: api::OnBlocked::Release,
             pre_stop_seconds: None,
+            non_retrying_managers: vec![ANSIBLE_MANAGER.to_owned()],
         }
     }
 }
@@ -168,6 +175,7 @@ impl DefaultPolicyConfig {
                 max_detached_pods: self.max_detached_pods,
                 on_blocked: self.on_blocked.into(),
                 pre_stop_seconds: self.pre_stop_seconds,
+                non_retrying_managers: self.non_retrying_managers.clone(),
                 disabled,
                 ..Settings::default()
             },

@@ -28,7 +28,8 @@ use std::sync::Arc;
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::handover::live::LivePod;
 use belay_holds::handover::plan::{Input, Outlook, OutlookQuery, Trial, TrialQuery, TrialResult};
-use belay_holds::handover::{Plan, Workload, method, reconcile, scale};
+use belay_holds::handover::preflight::{Preflight, PreflightQuery};
+use belay_holds::handover::{Plan, Workload, reconcile, scale};
 use belay_holds::view::hold::{HoldStatus, HoldView, Phase};
 use belay_holds::view::{AutoscalerView, ObjectRef, PodView, WorkloadKind};
 use futures::future::join_all;
@@ -40,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 use self::copies::SurgeCopies;
 use self::refusals::Refusals;
 use super::Shared;
+use super::policies::quotas::Quotas;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
 use belay_cache::index::WorkloadKey;
@@ -57,6 +59,7 @@ pub struct Controller {
     pending_writes: PendingWrites<WorkloadKey>,
     /// Pods whose deletion cost is written by another part of Belay.
     cost_exclusions: CostExclusions,
+    quotas: Quotas,
     /// Workloads for which the API server rejects the write that starts a replacement pod.
     refusals: Refusals,
     /// Autoscaler surge records that were copied to workloads.
@@ -70,7 +73,7 @@ pub struct Controller {
 struct LiveReads {
     pods: Option<Vec<LivePod>>,
     outlook: Option<Outlook>,
-    is_karpenter_outdated: Option<bool>,
+    preflight: Option<Preflight>,
     trials: Vec<Trial>,
 }
 
@@ -134,11 +137,12 @@ impl Decision {
 }
 
 impl Controller {
-    pub fn new(shared: Shared, cost_exclusions: CostExclusions) -> Self {
+    pub fn new(shared: Shared, cost_exclusions: CostExclusions, quotas: Quotas) -> Self {
         Self {
             shared,
             pending_writes: PendingWrites::default(),
             cost_exclusions,
+            quotas,
             refusals: Refusals::default(),
             copies: SurgeCopies::default(),
             started_at: Clock::wall(),
@@ -229,8 +233,8 @@ impl Controller {
             .any(|health| !health.is_skipped() && !health.is_current())
     }
 
-    /// Decides from the cache, and from Karpenter's version if the decision requests it. Returns `None` if the workload
-    /// has no handover in progress.
+    /// Decides from the cache, after the checks that precede a new handover. Returns `None` if the workload has no
+    /// handover in progress.
     async fn decide_first(
         &self,
         key: &WorkloadKey,
@@ -238,14 +242,45 @@ impl Controller {
         now: Timestamp,
     ) -> Option<Decision> {
         let decision = self.decide(key, reads, now)?;
-        if !decision.plan.needs_karpenter_version {
+        let Some(query) = &decision.plan.needs_preflight else {
             return Some(decision);
-        }
+        };
 
-        let is_outdated =
-            belay_scheduler_input::karpenter_version::is_outdated(&self.shared.client).await;
-        reads.is_karpenter_outdated = Some(is_outdated);
+        reads.preflight = Some(self.preflight(key, query).await);
         self.decide(key, reads, now)
+    }
+
+    /// Performs the checks before a handover. A check that fails does not prevent it.
+    async fn preflight(&self, key: &WorkloadKey, query: &PreflightQuery) -> Preflight {
+        let client = &self.shared.client;
+        let mut preflight = Preflight::default();
+
+        if let Some(write) = &query.first_write
+            && let Err(error) = self.shared.applier.dry_run(write).await
+        {
+            tracing::info!(workload = %key, %error, "the dry run of the preferred handover method failed");
+            preflight.is_first_write_rejected = refusals::rejected_object(&error).is_some();
+        }
+        if let Some(sample) = &query.quota_sample {
+            match self
+                .quotas
+                .reject_extra_pod(client, &key.namespace, sample)
+                .await
+            {
+                Ok(rejection) => preflight.quota_rejection = rejection,
+                Err(error) => tracing::warn!(
+                    workload = %key,
+                    %error,
+                    "failed to check the quota for a replacement pod; starting the handover anyway (check that the \
+                     controller can list StatefulSets)"
+                ),
+            }
+        }
+        if query.needs_karpenter_version {
+            preflight.is_karpenter_outdated =
+                belay_scheduler_input::karpenter_version::is_outdated(client).await;
+        }
+        preflight
     }
 
     /// Performs the reads that the `first` decision requests, and decides with their results. Returns `None` if the
@@ -305,7 +340,7 @@ impl Controller {
                     holds,
                     live: reads.pods.as_deref(),
                     outlook: reads.outlook,
-                    is_karpenter_outdated: reads.is_karpenter_outdated,
+                    preflight: reads.preflight.as_ref(),
                     trials: &reads.trials,
                     refused: refusal.as_deref(),
                     rules: &settings.handovers,
@@ -507,9 +542,6 @@ impl Controller {
             tracing::info!(
                 workload = %key, hold = %hold.name, outcome, why = %status.message, "released the eviction hold"
             );
-        } else if status.reason == method::SWITCHING {
-            // The rejection was that of the previous method's write.
-            self.refusals.forget(key);
         }
     }
 

@@ -6,6 +6,7 @@ mod overrides;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::OnceLock;
 
+use belay_holds::handover::default_policy::MAX_MIN_READY_SECONDS;
 use belay_kube_rules::drainability::{Blocker, Drainability};
 use belay_kube_rules::eviction::{
     ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment,
@@ -410,7 +411,15 @@ impl<'a> Inventory<'a> {
         } else {
             0
         };
-        u64::from(self.workload_of(pod).min_ready_seconds.max(minimum))
+        let mut seconds = self.workload_of(pod).min_ready_seconds;
+        if self
+            .pod(pod)
+            .handover
+            .is_some_and(|it| it.is_default_policy)
+        {
+            seconds = seconds.min(MAX_MIN_READY_SECONDS.unsigned_abs());
+        }
+        u64::from(seconds.max(minimum))
     }
 
     /// Returns what a client does with the pod in this state.

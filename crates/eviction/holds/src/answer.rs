@@ -85,8 +85,10 @@ pub enum Allowed {
     /// The workload's opt-in annotation does not take effect. Contains the explanation.
     InvalidOptIn(String),
     /// The eviction client is in `ignoreEvictors` of the Helm values or the policy, or `evictionHold.ignoreRestarters`
-    /// applies.
+    /// applies. The default policy also holds no eviction for a client that does not retry.
     IgnoredEvictor,
+    /// The field manager of the node's cordon, which this contains, shows a client that does not retry.
+    IgnoredCordon(Box<str>),
     /// The workload's current state does not support a handover.
     Unsupported(Unsupported),
     /// The default policy holds evictions only on a node with a removal signal, such as a cordon.
@@ -95,6 +97,10 @@ pub enum Allowed {
     LeftToBudget,
     /// Under the default policy, the workload has an available pod on a node without a removal signal.
     OtherPodAvailable,
+    /// Under the default policy, no extra pod can run: every node is cordoned, or a stalled rollout uses all of `maxSurge`.
+    ///
+    /// Belay returns a warning.
+    NoRoom(&'static str),
     /// The Deployment `belay-controller` is scaled to zero, so no handover can start. Scale the controller up.
     ///
     /// Belay returns a warning.
@@ -144,11 +150,12 @@ impl Allowed {
             Self::Pending => "Pending",
             Self::NotReady => "NotReady",
             Self::NotProtected | Self::InvalidOptIn(_) => "NotProtected",
-            Self::IgnoredEvictor => "IgnoredEvictor",
+            Self::IgnoredEvictor | Self::IgnoredCordon(_) => "IgnoredEvictor",
             Self::Unsupported(unsupported) => unsupported.reason(),
             Self::NoRemovalSignal => "NoRemovalSignal",
             Self::LeftToBudget => "LeftToBudget",
             Self::OtherPodAvailable => "OtherPodAvailable",
+            Self::NoRoom(_) => "NoRoom",
             Self::NoController => "NoController",
             Self::Released | Self::ReleasedUnreplaced(_) => "Released",
             Self::DeadlinePassed => "DeadlinePassed",
@@ -198,12 +205,20 @@ impl Allowed {
 
     /// Explains why the eviction is allowed although the pod's protection did not apply or has failed. Returns `None`
     /// if the user needs no warning, as after a successful handover.
-    fn why_unprotected(&self) -> Option<String> {
+    pub(crate) fn why_unprotected(&self) -> Option<String> {
         let why = match self {
             Self::Unsupported(unsupported) => return Some(unsupported.advice()),
             Self::InvalidOptIn(why) | Self::ExcludedOptIn(why) | Self::ReleasedUnreplaced(why) => {
                 why
             }
+            Self::IgnoredCordon(manager) => {
+                return Some(format!(
+                    "the node was cordoned by {manager}, a client that is assumed not to retry a denied eviction; to get \
+                     holds, make it retry, and remove it from the Helm value \
+                     evictionHold.defaultPolicy.nonRetryingManagers"
+                ));
+            }
+            Self::NoRoom(why) => *why,
             Self::NotSynced => {
                 "the webhook's cache has not synced yet; the eviction is allowed without protection"
             }
@@ -272,35 +287,6 @@ pub fn format_time(time: Timestamp, now: Timestamp) -> String {
 }
 
 impl Held {
-    /// Reports what blocks the write or rollout that the hold is waiting for. If the workload no longer supports a
-    /// handover, the reason becomes `HandoverBlocked`. If the API server rejects the write, the message shows
-    /// `refusal`.
-    #[must_use]
-    pub fn with_blocker(
-        self,
-        victim: &PodView,
-        unsupported: Option<Unsupported>,
-        refusal: Option<&str>,
-        now: Timestamp,
-    ) -> Self {
-        let awaits_write = matches!(
-            self.reason,
-            "AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach"
-        );
-        let is_paused =
-            self.reason == "RolloutNotObserved" && unsupported == Some(Unsupported::Paused);
-        let (reason, awaited, is_write_rejected) = match (unsupported, refusal) {
-            (Some(why), _) if awaits_write || is_paused => ("HandoverBlocked", why.advice(), false),
-            (None, Some(refusal)) if awaits_write => (self.reason, refusal.to_owned(), true),
-            _ => return self,
-        };
-
-        Self {
-            is_write_rejected,
-            ..Self::with_message(victim, reason, awaited, None, self.deadline, now)
-        }
-    }
-
     /// Builds the denial for a pod whose cached state is out of date.
     pub fn for_stale_cache(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
         let awaited =

@@ -2,7 +2,7 @@
 //!
 //! A *held pod* is a pod whose eviction Belay is denying. [`situation`] computes a workload's state relative to one
 //! held pod. The webhook responds based on that state, and the controller acts on it. [`reconcile`] takes a workload
-//! and its holds, and returns the controller's actions.
+//! and its holds, and returns the controller's actions. `life_cycle` decides what becomes of each hold.
 
 pub mod awaited;
 pub mod backoff;
@@ -17,15 +17,18 @@ mod frozen;
 mod held;
 mod hold_status;
 pub mod last_pod;
+mod life_cycle;
 pub mod live;
 pub mod marks;
 pub mod method;
 pub mod min_ready;
 mod outlook;
 pub mod plan;
+pub mod preflight;
 mod proactive;
 mod progress;
 pub mod reconcile;
+mod released;
 mod restart;
 mod revisions;
 pub mod scale;
@@ -34,7 +37,6 @@ pub(crate) mod startup;
 pub mod step;
 #[cfg(test)]
 mod tests;
-mod unneeded;
 pub mod wait;
 
 pub use self::plan::{HandoverRules, Plan};

@@ -19,8 +19,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::drain::{Drain, LocalHoldState};
-use crate::evictors::{self, Evictor};
+use crate::drain::{self, Drain, LocalHoldState};
+use crate::evictors;
 use crate::handover::awaited::Awaited;
 use crate::handover::{
     Situation, Workload, default_policy, detach, method, scale, situation, step, wait,
@@ -30,7 +30,6 @@ use crate::view::hold::{
     HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
 };
 use crate::view::{PodPhase, PodView, Strategy};
-use crate::{drain, node_removal};
 use belay_kube_rules::Moment;
 
 /// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.
@@ -241,10 +240,9 @@ fn decide_for_pod(
         };
         return Decision::allow(reason);
     };
-    if rules.ignores_evictor(request.evictor)
-        || protection.settings.ignores_evictor(request.evictor)
-    {
-        return Decision::allow(Allowed::IgnoredEvictor);
+    let workload = &workload.under(Some(protection));
+    if let Some(reason) = ignored_client(request, rules, workload, &protection.settings, victim) {
+        return Decision::allow(reason);
     }
 
     let mut hold = facts
@@ -297,6 +295,24 @@ fn decide_for_pod(
         now,
     };
     eviction.hold_or_release()
+}
+
+/// Returns the reason to allow the eviction if its client gets no holds.
+fn ignored_client(
+    request: &Request<'_>,
+    rules: &Rules,
+    workload: &Workload<'_>,
+    settings: &Settings,
+    victim: &PodView,
+) -> Option<Allowed> {
+    let user = request.evictor;
+    if rules.ignores_evictor(user) || policy::evictor_matches(&settings.ignore_evictors, user) {
+        return Some(Allowed::IgnoredEvictor);
+    }
+    if !default_policy::must_do_no_harm(workload) {
+        return None;
+    }
+    default_policy::client_without_retries(settings, user, workload.removal_of(victim))
 }
 
 /// Returns the reason to allow the eviction if the pod is not serving or its UID does not match the request.
@@ -355,19 +371,24 @@ impl ProtectedEviction<'_> {
         }
 
         let bounds = self.bounds(&memory);
+        let needs_record = self.drain.effective_hold().is_none();
         if let Some(reason) = self.reason_to_release(&memory, &bounds) {
-            return Decision::release(reason, memory);
+            // Otherwise the controller could not tell this eviction from one that bypassed the webhook.
+            let had_no_time = needs_record && bounds.spec.deadline == bounds.spec.requested_at;
+            return Decision {
+                record: had_no_time.then_some(bounds.spec),
+                ..Decision::release(reason, memory)
+            };
         }
 
-        let needs_record = self.drain.effective_hold().is_none();
         Decision {
-            answer: Answer::Hold(self.denial(bounds.deadline)),
+            answer: Answer::Hold(self.denial(bounds.spec.deadline)),
             // Remember an extended limit, so that deleting the hold does not release the pod.
             memory: Some(LocalHoldState {
                 limit: bounds.limit,
                 ..memory
             }),
-            record: needs_record.then(|| self.hold_spec(&bounds)),
+            record: needs_record.then_some(bounds.spec),
         }
     }
 
@@ -429,7 +450,7 @@ impl ProtectedEviction<'_> {
         }
 
         let held_for = self.now.uptime.saturating_sub(memory.first.uptime);
-        if self.now.wall >= bounds.deadline || held_for >= bounds.limit {
+        if self.now.wall >= bounds.spec.deadline || held_for >= bounds.limit {
             return Some(Allowed::DeadlinePassed);
         }
         let is_recorded = self.drain.hold.is_some() || self.drain.record.is_some();
@@ -451,7 +472,7 @@ impl ProtectedEviction<'_> {
             self.settings,
             self.victim,
             self.drain.effective_hold(),
-            bounds.requested_at,
+            bounds.spec.requested_at,
             self.now.wall,
         );
         if is_overdue {
@@ -467,7 +488,7 @@ impl ProtectedEviction<'_> {
     }
 
     /// Returns the hold's earliest start and deadline according to this replica's memory, the EvictionHold, the
-    /// Deployment's record and the node's termination.
+    /// Deployment's record, the node and the client.
     fn bounds(&self, memory: &LocalHoldState) -> HoldBounds {
         let adjusted_limit = self.drain.hold.and_then(adjusted_duration);
         let limit = memory.limit.max(adjusted_limit.unwrap_or_default());
@@ -483,35 +504,12 @@ impl ProtectedEviction<'_> {
             requested_at = requested_at.min(record.requested_at);
             deadline = deadline.min(record.deadline);
         }
-        if let Some(node_deadline) = self.node_deadline(requested_at) {
-            deadline = deadline.min(node_deadline);
+
+        let mut spec = self.hold_spec(requested_at, deadline);
+        if let Some(latest) = self.workload.latest_release(&spec) {
+            spec.deadline = deadline.min(latest.max(requested_at));
         }
-
-        HoldBounds {
-            requested_at,
-            deadline,
-            limit,
-        }
-    }
-
-    /// Returns the limit that the node's termination sets for a hold that started at `requested_at`.
-    fn node_deadline(&self, requested_at: Timestamp) -> Option<Timestamp> {
-        let node = self.victim.node.as_deref();
-        let by_signals = node.and_then(|node| self.workload.node_deadline(node));
-        let by_client = node_removal::client_deadline(
-            self.request.evictor,
-            self.tainted_by(),
-            requested_at,
-            self.workload
-                .grace_before_notice_ends(node.unwrap_or_default(), requested_at),
-        );
-        node_removal::earlier(by_signals, by_client)
-    }
-
-    /// Returns the known eviction client that has tainted the pod's node.
-    fn tainted_by(&self) -> Option<&'static Evictor> {
-        let node = self.victim.node.as_deref()?;
-        self.workload.node_removals.get(node)?.tainted_by
+        HoldBounds { spec, limit }
     }
 
     fn awaited(&self) -> Awaited<'_> {
@@ -533,15 +531,9 @@ impl ProtectedEviction<'_> {
             Some(hold) if hold.status.is_refused() => Some(hold.status.message.as_str()),
             _ => None,
         };
-        // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
-        let unsupported = if deployment.is_observed() {
-            self.unsupported
-        } else {
-            None
-        };
 
         let mut denial = Held::awaiting(self.workload, self.victim, &self.awaited(), deadline, now)
-            .with_blocker(self.victim, unsupported, refusal, now);
+            .with_blocker(self.workload, self.victim, self.unsupported, refusal, now);
         let template = deployment.template.of_pods([self.victim]);
         denial.template = Some(template.handed_over_by(self.settings.mode));
         self.append_notes(&mut denial.message);
@@ -560,8 +552,9 @@ impl ProtectedEviction<'_> {
         }
 
         let may_detach = self.settings.mode == Mode::Detach || self.settings.is_auto;
-        let grace_period = self.request.grace_period_seconds;
-        if !may_detach && method::shortens_grace_period(self.workload, grace_period) {
+        let own = self.workload.deployment.template.grace_period_seconds;
+        let grace_periods = self.request.grace_period_seconds.zip(own);
+        if !may_detach && grace_periods.is_some_and(|(requested, own)| requested < own) {
             message.push_str(
                 "; note: only handover: Detach or Auto applies the eviction's grace period",
             );
@@ -569,8 +562,9 @@ impl ProtectedEviction<'_> {
     }
 
     /// Returns the EvictionHold that records this hold.
-    fn hold_spec(&self, bounds: &HoldBounds) -> HoldSpec {
+    fn hold_spec(&self, requested_at: Timestamp, deadline: Timestamp) -> HoldSpec {
         let victim = self.victim;
+        let removal = self.workload.removal_of(victim);
         HoldSpec {
             victim_name: victim.name.to_string(),
             victim_uid: victim.uid.to_string(),
@@ -583,11 +577,11 @@ impl ProtectedEviction<'_> {
             reason: HoldReason::Handover,
             workload: WorkloadRef::from_view(self.workload.deployment),
             evictor: self.request.evictor.to_owned(),
-            tainted_by: self.tainted_by(),
+            tainted_by: removal.and_then(|removal| removal.tainted_by),
             trigger: HoldTrigger::Eviction,
             grace_period_seconds: self.request.grace_period_seconds,
-            requested_at: bounds.requested_at,
-            deadline: bounds.deadline,
+            requested_at,
+            deadline,
         }
     }
 }
@@ -595,8 +589,7 @@ impl ProtectedEviction<'_> {
 /// The start and deadline of a hold. Each is the earliest value from any source, so that another replica, a restart or
 /// a second record cannot extend the deadline. Only the controller can, in the hold's status, when the pod's turn starts.
 struct HoldBounds {
-    requested_at: Timestamp,
-    deadline: Timestamp,
+    spec: HoldSpec,
     /// The maximum duration by this replica's uptime.
     limit: Duration,
 }

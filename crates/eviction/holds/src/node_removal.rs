@@ -29,7 +29,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 use crate::evictors::{self, Evictor};
-use crate::view::{NodeView, PodView, Preemption};
+use crate::view::{NodeTraits, NodeView, PodView, Preemption};
 
 /// The reason of a hold that waits for a removal signal on its pod's node.
 pub const AWAITED: &str = "AwaitingNodeRemoval";
@@ -64,6 +64,7 @@ pub struct NodeRemoval {
     pub grace_deadline: Option<Timestamp>,
     /// When the node joined the cluster.
     pub node_created_at: Timestamp,
+    pub traits: NodeTraits,
     /// A cordon is the only hard signal, except for Belay's own taint.
     pub only_cordoned: bool,
     /// The known eviction client that set a hard signal.
@@ -86,6 +87,7 @@ impl NodeRemoval {
             deadline: summary.deadline,
             grace_deadline: None,
             node_created_at: summary.node_created_at,
+            traits: summary.traits,
             only_cordoned: summary.only_cordoned,
             tainted_by: summary.tainted_by,
             groups: GroupGracePeriods::default(),
@@ -279,9 +281,11 @@ pub struct Signal {
     pub source: &'static str,
 }
 
-/// An AWS Spot instance terminates two minutes after its interruption notice. Holding for 90 s leaves a pod the default
-/// `terminationGracePeriodSeconds` to stop.
-const AWS_SPOT: SignedDuration = SignedDuration::from_secs(90);
+/// An AWS Spot instance terminates this long after its interruption notice.
+pub(crate) const AWS_SPOT_NOTICE: SignedDuration = SignedDuration::from_mins(2);
+
+/// This leaves a pod the default `terminationGracePeriodSeconds` to stop.
+const AWS_SPOT: SignedDuration = AWS_SPOT_NOTICE.saturating_sub(DEFAULT_GRACE_PERIOD);
 
 /// The handler's README configures a lifecycle hook of 300 s, after which the Auto Scaling group terminates the
 /// instance. For a longer hook, configure the taint with a longer notice period.
@@ -555,6 +559,7 @@ pub struct SignalSummary {
     pub tainted_by: Option<&'static Evictor>,
     /// See [`NodeRemoval::node_created_at`].
     pub node_created_at: Timestamp,
+    pub traits: NodeTraits,
 }
 
 impl Signal {
@@ -619,6 +624,7 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
     Some(SignalSummary {
         tainted_by,
         node_created_at: node.created_at,
+        traits: node.traits.clone(),
         ..strongest
     })
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod cluster;
 mod kubernetes;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +13,11 @@ use jiff::Timestamp;
 
 use crate::action::Action;
 use crate::handover::plan::{Input, Outlook, Plan, Trial, TrialResult};
+use crate::handover::preflight::Preflight;
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
-use crate::policy::{BudgetEffect, Mode, Protection, Settings, Source};
+use crate::policy::{BudgetEffect, Consent, Mode, Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
@@ -63,7 +65,6 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
             available: 1,
         },
         has_failed_rollout: false,
-        manager: None,
     }
 }
 
@@ -161,6 +162,8 @@ pub(crate) fn workload<'a>(
         unreachable_nodes: BTreeSet::new(),
         budget: BudgetEffect::None,
         last_failure_at: None,
+        has_schedulable_node: true,
+        consent: Consent::Owner,
     }
 }
 
@@ -184,7 +187,8 @@ pub(crate) struct Scene {
     pub(crate) pods: Vec<PodView>,
     pub(crate) leaving: Vec<&'static str>,
     pub(crate) removals: BTreeMap<&'static str, NodeRemoval>,
-    pub(crate) is_karpenter_outdated: Option<bool>,
+    /// The result of every check before a handover. `None` if none has arrived.
+    pub(crate) preflight: Option<Preflight>,
     /// The result of every trial. `None` if none has arrived.
     pub(crate) trial_result: Option<TrialResult>,
     /// A budget denies every eviction.
@@ -204,7 +208,7 @@ impl Scene {
             pods: vec![pod(VICTIM, OLD, "node-1")],
             leaving: vec!["node-1"],
             removals: BTreeMap::new(),
-            is_karpenter_outdated: None,
+            preflight: Some(Preflight::default()),
             trial_result: Some(TrialResult::Skipped),
             denies_evictions: false,
             protection: Some(protection()),
@@ -229,7 +233,7 @@ impl Scene {
         scene.deployment.records = vec![record()];
         scene.holds[0].status = HoldStatus {
             phase: crate::view::hold::Phase::Active,
-            reason: "Restarting".into(),
+            reason: "AwaitingRestart".into(),
             message: format!("restarting Deployment web to replace {VICTIM}"),
             from_revision: Some(1),
             ..HoldStatus::default()
@@ -366,7 +370,7 @@ impl Scene {
 
         reconcile(&Input {
             trials: &trials,
-            is_karpenter_outdated: self.is_karpenter_outdated,
+            preflight: self.preflight.as_ref(),
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self
@@ -674,6 +678,7 @@ pub(crate) fn cordoned_long_ago() -> NodeRemoval {
         deadline: None,
         grace_deadline: None,
         node_created_at: Timestamp::UNIX_EPOCH,
+        traits: <_>::default(),
         only_cordoned: false,
         groups: <_>::default(),
         tainted_by: None,

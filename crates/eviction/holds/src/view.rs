@@ -26,9 +26,9 @@ pub use self::cost::ScaleDownMark;
 pub use self::do_not_disrupt::{DoNotDisruptMark, DoNotDisruptValue};
 use self::handover::HandoverRecord;
 use self::hold::HoldView;
-pub use self::node::{NodeView, Preemption};
+pub use self::node::{NodeTraits, NodeView, Preemption};
 pub use self::shutdown::Shutdown;
-pub use self::startup::{Gate, MAX_PENDING, STALL_WAIT, Starting, Startup};
+pub use self::startup::{MAX_PENDING, STALL_WAIT, Starting, Startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
 pub use belay_kube_rules::object::{GroupKind, ObjectRef};
@@ -282,8 +282,6 @@ pub struct DeploymentView {
     pub failure: Option<String>,
     /// The rollout exceeded `spec.progressDeadlineSeconds`, and pods of an older revision remain.
     pub has_failed_rollout: bool,
-    /// The GitOps tool or operator that visibly manages the workload.
-    pub manager: Option<&'static str>,
     pub status: DeploymentStatus,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_holds::hold::unprotected::BYPASSED;
+use belay_holds::hold::unprotected::{BYPASSED, SKIPPED};
 use belay_holds::view::hold::Outcome as HoldOutcome;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -29,7 +29,8 @@ impl Unprotected {
             registry,
             "unprotected_evictions",
             "Number of protected, ready pods that left without their handover, by outcome: that of the failed handover \
-             (Expired, Failed or Reverted), or Bypassed if the webhook did not deny the eviction",
+             (Expired, Failed or Reverted), Skipped if a hold could not have succeeded, or Bypassed if \
+             the webhook did not deny the eviction",
         );
         let failures = [
             HoldOutcome::Expired,
@@ -37,7 +38,7 @@ impl Unprotected {
             HoldOutcome::Reverted,
         ]
         .map(HoldOutcome::as_str);
-        for outcome in failures.into_iter().chain([BYPASSED]) {
+        for outcome in failures.into_iter().chain([SKIPPED, BYPASSED]) {
             evictions.get_or_create(&OutcomeLabel { outcome }).inc_by(0);
         }
 

@@ -153,7 +153,7 @@ pub struct EvictionHoldStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
     /// Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, Preferred,
-    /// ReplicaCount, ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that Restart or Scale is
+    /// ReplicaCount, WriteRejected, or the reason that Restart or Scale is
     /// unsupported, such as Paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method_reason: Option<String>,

@@ -76,7 +76,7 @@ use pods::Pods;
 use volumes::Storage;
 
 pub(crate) use admission::{Quotas, Replacement, Replacements};
-pub use admission::{recreation_of, rejects_another_pod};
+pub use admission::{recreation_of, rejects_another_pod, reserve_quota};
 pub(crate) use finish::Purpose;
 pub(crate) use fit_targets::{Target, Targets};
 pub use fit_targets::{WorkloadClaim, WorkloadRequests};

@@ -1,6 +1,6 @@
 //! Nodes that are being removed, and the workloads that a node change affects.
 //!
-//! Only nodes that are cordoned or unreachable, or have a taint or condition, are cached. The time at which a removal
+//! Only nodes that are cordoned or unreachable, or have a taint or condition, are cached, and of the others only the name. The time at which a removal
 //! signal was first observed exists only in memory, so it survives a re-list but not a restart.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -10,6 +10,7 @@ use belay_busy_rules::BusyPod;
 use belay_busy_rules::reconcile::NodeDrain;
 use belay_holds::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_holds::view::{NodeView, PodView};
+use belay_kube_rules::labels::CONTROL_PLANE;
 use belay_kube_rules::taints::{NOT_READY, REMOVING};
 use jiff::Timestamp;
 
@@ -33,6 +34,8 @@ pub(super) struct Nodes {
     signals: Signals,
     /// Nodes that are cordoned or unreachable, or have a taint or condition, by name.
     signalled: HashMap<Arc<str>, NodeView>,
+    /// The nodes that are neither cordoned nor reserved for the control plane.
+    schedulable: HashSet<Arc<str>>,
     /// When each node was uncordoned or became Ready, if that happened recently.
     returned: HashMap<Arc<str>, Timestamp>,
     /// Whether the initial list of nodes has completed.
@@ -42,6 +45,11 @@ pub(super) struct Nodes {
 /// Returns whether a node is cordoned or not Ready.
 fn is_unavailable(node: &NodeView) -> bool {
     node.unschedulable || node.unreachable || node.taints.iter().any(|taint| **taint == *NOT_READY)
+}
+
+fn is_reserved_for_control_plane(node: &NodeView) -> bool {
+    let mut taints = node.excluding_taints.iter();
+    taints.any(|key| CONTROL_PLANE.contains(&&**key))
 }
 
 /// Returns whether a node has anything that can be a removal signal. Only such nodes are cached.
@@ -59,6 +67,13 @@ impl Nodes {
         self.signalled
             .get(name)
             .is_some_and(|node| node.unreachable)
+    }
+
+    /// Returns whether any node might run another pod like these. Any taint but that of the control plane may be tolerated,
+    /// and so may that one if one of the pods runs there.
+    pub(super) fn may_run_another(&self, pods: &[&PodView]) -> bool {
+        let mut nodes = pods.iter().filter_map(|pod| self.get(pod.node.as_deref()?));
+        !self.is_listed || !self.schedulable.is_empty() || nodes.any(is_reserved_for_control_plane)
     }
 
     /// Returns a node's drain state, regardless of its deadline.
@@ -266,6 +281,7 @@ impl Index {
 impl Indexed for ObservedNode {
     fn clear(state: &mut State) {
         state.nodes.signalled.clear();
+        state.nodes.schedulable.clear();
         state.node_removals.clear();
     }
 
@@ -278,6 +294,12 @@ impl Indexed for ObservedNode {
             state.nodes.record_return(name.clone(), at);
         }
 
+        if view.unschedulable || is_reserved_for_control_plane(&view) {
+            state.nodes.schedulable.remove(&name);
+        } else {
+            state.nodes.schedulable.insert(name.clone());
+        }
+
         if has_signal(&view) {
             state.nodes.signalled.insert(name.clone(), view);
         } else {
@@ -288,6 +310,7 @@ impl Indexed for ObservedNode {
 
     fn take(self, state: &mut State, affected: &mut Affected) {
         state.nodes.signalled.remove(&self.view.name);
+        state.nodes.schedulable.remove(&self.view.name);
         state.evaluate_removal(&self.view.name, self.at, affected);
     }
 
@@ -299,6 +322,7 @@ impl Indexed for ObservedNode {
     fn replace(listed: Vec<Self>, state: &mut State, affected: &mut Affected) {
         Self::enqueue_for_relist(state, affected);
         state.nodes.is_listed = true;
+        state.nodes.schedulable.clear();
 
         let names: HashSet<_> = listed.iter().map(|node| node.view.name.clone()).collect();
         let deleted: Vec<_> = state

@@ -3,6 +3,7 @@
 use belay_config::DefaultPolicy;
 use belay_holds::hold::unprotected::{self, PodRemoval, Verdict};
 use belay_holds::hold::{Facts, Rules};
+use belay_holds::node_removal::NodeRemoval;
 use belay_holds::view::PodView;
 use jiff::Timestamp;
 
@@ -31,8 +32,12 @@ impl State {
             at: Clock::wall(),
             is_eviction: pod.shutdown.is_evicted,
             is_node_drained: self.is_node_drained(pod),
-            node_deadline: self.node_deadline(before),
+            node_removal: self.node_removal(before),
         })
+    }
+
+    fn node_removal(&self, pod: &PodView) -> Option<NodeRemoval> {
+        self.node_removals.get(pod.node.as_ref()?).cloned()
     }
 
     pub(super) fn node_deadline(&self, pod: &PodView) -> Option<Timestamp> {
@@ -63,7 +68,7 @@ impl Index {
         // The node watch may have lagged behind the pod watch when the removal was recorded.
         let removal = PodRemoval {
             is_node_drained: removal.is_node_drained || state.is_node_drained(pod),
-            node_deadline: removal.node_deadline.or_else(|| state.node_deadline(pod)),
+            node_removal: state.node_removal(pod).or(removal.node_removal.clone()),
             ..removal.clone()
         };
 

@@ -9,7 +9,7 @@ use belay_config::DefaultPolicy;
 use belay_holds::handover::{Workload, last_pod};
 use belay_holds::hold::Facts;
 use belay_holds::policy::{
-    BudgetEffect, PolicyView, Protection, Trigger, evictor_matches, protection,
+    BudgetEffect, Consent, PolicyView, Protection, Trigger, evictor_matches, protection,
 };
 use belay_holds::policy_status::evidence::{Evidence, Standby, Stored, Writes};
 use belay_holds::view::hold::{HoldReason, HoldView, Phase, hold_name};
@@ -359,6 +359,8 @@ impl State {
             deployment,
             replica_sets,
             budget: self.budgets.effect_on(deployment, pods.len()),
+            has_schedulable_node: self.nodes.may_run_another(&pods),
+            consent: Consent::Owner,
             pods,
             leaving_nodes,
             node_removals,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use belay_holds::handover::default_policy;
 use belay_holds::hold::{self, stale_cache};
 use belay_holds::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_holds::view::PodView;
@@ -55,7 +56,7 @@ pub struct UnseenSignal {
 }
 
 /// Waits until the cache shows the removal signal on which the default policy's decision depends, if the node has one.
-/// Returns `None` if the cache is current.
+/// Returns `None` if the cache is current, or the client would give up at a denial.
 ///
 /// The result of the read cannot replace the cache, which may also lack the signals of the other pods' nodes.
 pub async fn await_signal(
@@ -78,15 +79,16 @@ pub async fn await_signal(
         return None;
     }
     let pod = pod_without_signal()?;
-    if let Err(problem) = reader
-        .read_removal(&pod, &settings.signals)
-        .await
-        .transpose()?
-    {
-        return Some(UnseenSignal {
-            pod,
-            problem: Some(problem),
-        });
+    let removal = match reader.read_removal(&pod, &settings.signals).await {
+        Ok(removal) => removal?,
+        Err(problem) => {
+            let problem = Some(problem);
+            return Some(UnseenSignal { pod, problem });
+        }
+    };
+    let policy = &settings.default_policy.settings;
+    if default_policy::client_without_retries(policy, request.evictor, Some(&removal)).is_some() {
+        return None;
     }
 
     let deadline = Instant::now() + CACHE_WAIT;

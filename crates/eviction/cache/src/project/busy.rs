@@ -290,7 +290,7 @@ fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Tim
 }
 
 /// Returns whether a `managedFields` entry owns the field at this dotted path.
-fn owns_field(entry: &ManagedFieldsEntry, path: &str) -> bool {
+pub(super) fn owns_field(entry: &ManagedFieldsEntry, path: &str) -> bool {
     let Some(fields) = &entry.fields_v1 else {
         return false;
     };

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_holds::view::{Gate, Starting, Startup};
+use belay_holds::view::{Starting, Startup};
 use belay_objects::PodCondition;
 use jiff::Timestamp;
 
@@ -111,7 +111,7 @@ fn starting(pod: &PodSubset, began_at: Timestamp) -> Starting {
         is_failing: containers(pod).any(is_failing),
         is_backing_off: containers(pod).any(is_backing_off),
         init_container: running_init_container.map(|container| container.name.as_str().into()),
-        gate: closed_gate(pod),
+        is_gated: is_gated(pod),
     }
 }
 
@@ -122,24 +122,9 @@ fn is_sidecar(pod: &PodSubset, name: &str) -> bool {
     })
 }
 
-/// Returns the gate that a pod is waiting for. A readiness gate counts only once the containers are ready.
-fn closed_gate(pod: &PodSubset) -> Option<Gate> {
-    let condition = |type_: &str| super::condition(&pod.status.conditions, type_);
-    let is_true =
-        |type_: &str| condition(type_).is_some_and(|condition| condition.status == "True");
-
-    let is_gated =
-        condition("PodScheduled").is_some_and(|scheduled| scheduled.reason == "SchedulingGated");
-    if is_gated {
-        return Some(Gate::Scheduling);
-    }
-
-    let is_closed = pod
-        .spec
-        .readiness_gates
-        .iter()
-        .any(|gate| !is_true(&gate.condition_type));
-    (is_closed && is_true("ContainersReady")).then_some(Gate::Readiness)
+fn is_gated(pod: &PodSubset) -> bool {
+    let scheduled = super::condition(&pod.status.conditions, "PodScheduled");
+    scheduled.is_some_and(|scheduled| scheduled.reason == "SchedulingGated")
 }
 
 /// The kubelet reports `CrashLoopBackOff` only at its next sync after the container has exited.

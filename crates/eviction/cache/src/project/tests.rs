@@ -225,3 +225,27 @@ fn replica_set_may_delete_pods_until_its_status_shows_the_scale_down() {
         assert_eq!(view.failure, None);
     }
 }
+
+#[test]
+fn node_shows_who_cordoned_it_and_whether_it_is_an_aws_spot_instance() {
+    let traits = |provider: &str| {
+        let owner = |manager: &str, field: &str| json!({"manager": manager, "fieldsV1": {"f:spec": {field: {}}}});
+        let object = json!({
+            "metadata": {
+                "name": "node-1",
+                "labels": {"karpenter.sh/capacity-type": "spot", "karpenter.sh/nodepool": "default"},
+                "managedFields": [owner("kubelet", "f:providerID"), owner("kubectl", "f:unschedulable")],
+            },
+            "spec": {"providerID": provider, "unschedulable": true},
+        });
+        node(&serde_json::from_value(object).unwrap()).traits
+    };
+
+    let expected = NodeTraits {
+        is_aws_spot: true,
+        is_in_node_group: true,
+        cordon_manager: Some("kubectl".into()),
+    };
+    assert_eq!(traits("aws:///eu-west-1a/i-1"), expected);
+    assert!(!traits("azure:///subscriptions/1").is_aws_spot);
+}

@@ -71,16 +71,11 @@ impl Refusals {
         error: &ApplyError,
         retry_at: Timestamp,
     ) -> Option<String> {
-        let rejected_object = match error {
-            ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
-            // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
-            ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
-            _ => return None,
-        };
+        let rejected_object = rejected_object(error)?;
         let is_replacement_rejected = sequence
             .iter()
             .filter_map(changed_object)
-            .any(|object| object == *rejected_object);
+            .any(|object| object == rejected_object);
         if !is_replacement_rejected {
             return None;
         }
@@ -100,6 +95,16 @@ impl Refusals {
                 Some(message)
             }
         }
+    }
+}
+
+/// Returns the object whose write the API server has rejected, as opposed to a conflict or an outage.
+pub(super) fn rejected_object(error: &ApplyError) -> Option<&str> {
+    match error {
+        ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => Some(object),
+        // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
+        ApplyError::Unreachable { object, message } if message.contains("webhook") => Some(object),
+        _ => None,
     }
 }
 

@@ -73,9 +73,10 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
     sink.apply(project::replica_set(
         &serde_json::from_value::<ReplicaSetSubset>(set).unwrap(),
     ));
+    let quotas = Quotas::new(shared.dirty.clone());
     Fixture {
         api,
-        controller: Controller::new(shared, CostExclusions::default()),
+        controller: Controller::new(shared, CostExclusions::default(), quotas),
     }
 }
 

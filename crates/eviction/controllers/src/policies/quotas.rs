@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use belay_cache::index::Dirty;
+use belay_cache::subset::StatefulSetPods;
 use belay_client::call::{ApplyError, with_timeout};
 use belay_client::watch::{Sink, Watches};
 use belay_objects::{PodSpec, ResourceQuota};
+use belay_scheduler::builder::{rejects_another_pod, reserve_quota};
 use k8s_openapi::api::core::v1 as core;
-use kube::api::{ApiResource, DynamicObject};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use parking_lot::Mutex;
@@ -74,6 +76,33 @@ impl Quotas {
             project,
             self.clone(),
         );
+    }
+
+    /// Returns why a quota has no room of its own for another pod like `sample`.
+    ///
+    /// The room that an evicted member of a StatefulSet has freed is not available. Unlike a ReplicaSet's pod, such a member
+    /// is recreated only after the members before it are ready.
+    pub async fn reject_extra_pod(
+        &self,
+        client: &Client,
+        namespace: &str,
+        sample: &str,
+    ) -> Result<Option<String>, ApplyError> {
+        let mut quotas = self.in_namespace(namespace);
+        if quotas.is_empty() {
+            return Ok(None);
+        }
+
+        let api = Api::<StatefulSetPods>::namespaced(client.clone(), namespace);
+        let description = format!("the StatefulSets in namespace {namespace}");
+        for set in with_timeout(description, api.list(&ListParams::default())).await? {
+            let desired = set.spec.replicas.unwrap_or(1);
+            let missing = desired.saturating_sub(set.status.replicas.unsigned_abs());
+            reserve_quota(&mut quotas, &set.spec.template.spec, missing);
+        }
+
+        let spec = read_spec(client, namespace, sample).await?;
+        Ok(rejects_another_pod(&quotas, &spec))
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_holds::evictors::{DrainStrategy, StuckPods};
+use belay_holds::evictors::{DrainStrategy, Evictor, StuckPods};
 use belay_holds::order::{ClientOrder, PodRules};
 use belay_kube_rules::eviction::ClientRules;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
@@ -111,6 +111,7 @@ pub(super) struct ActiveDrain {
     pub(super) remaining: BTreeSet<PodIndex>,
     /// The pods of `belay drain`. It is empty for any other client.
     pub(super) departures: BTreeMap<PodIndex, Departure>,
+    pub(super) evictor: &'static Evictor,
     pub(super) rules: ClientRules,
     pub(super) strategy: DrainStrategy,
     pub(super) order: ClientOrder,

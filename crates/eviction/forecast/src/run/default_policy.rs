@@ -1,6 +1,7 @@
 //! Collects the input of the default policy's rules ([`belay_holds::handover::default_policy`]).
 
 use belay_holds::handover::default_policy::reason_to_allow;
+use belay_holds::policy::BudgetEffect;
 use belay_scheduler::drain::PodIndex;
 
 use super::cluster::Cluster;
@@ -33,4 +34,19 @@ pub(super) fn must_progress(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
         .drain_of(pod)
         .is_some_and(|drain| drain.strategy.uses_node_pools);
     has_default_policy(cluster, pod) && !is_by_karpenter
+}
+
+/// Returns the second in which the pod's hold ends so that its client does not give up. Belay knows the timeout only of a
+/// client whose user name it recognizes.
+pub(super) fn patience_ends(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
+    let inventory = cluster.inventory;
+    let evictor = cluster.drain_of(pod)?.evictor;
+    let is_blocked = inventory.budget_effect(pod) == BudgetEffect::NeedsExtraPod;
+    if !has_default_policy(cluster, pod) || is_blocked || evictor.users.is_empty() {
+        return None;
+    }
+
+    let patience = evictor.patience(Some(inventory.pod(pod).grace_seconds.into()))?;
+    let requested_at = cluster.pods[pod].held_since.unwrap_or(cluster.now);
+    Some(requested_at.saturating_add_signed(patience.as_secs()))
 }

@@ -230,6 +230,7 @@ impl<'a> Run<'a> {
             remaining: pods.iter().copied().collect(),
             pods,
             departures: BTreeMap::new(),
+            evictor: client.name.evictor,
             rules: client.name.evictor.rules,
             strategy,
             order: client.name.evictor.order,

@@ -17,19 +17,24 @@ const TURN_SECONDS: u64 = 5;
 impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
+        self.cluster.pods[pod].held_since = Some(self.cluster.now);
         let deadline = self.hold_deadline(pod, limit);
         self.cluster.denied.hold_until(pod, deadline);
-        self.cluster.pods[pod].held_since = Some(self.cluster.now);
         self.cluster.note_hold(pod);
 
         self.schedule(deadline, pod, EventKind::HandoverExpires);
         self.schedule_in(REJECTED_SECONDS, pod, EventKind::RejectionLasts);
-        holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
+        if default_policy::patience_ends(&self.cluster, pod).is_none() {
+            holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
+        }
     }
 
-    /// Returns when a hold with this limit expires, which is before the pod's node terminates.
+    /// Returns when a hold with this limit expires, which is before the pod's node terminates or its client gives up.
     fn hold_deadline(&self, pod: PodIndex, limit: u64) -> u64 {
-        let deadline = self.cluster.now + limit;
+        let mut deadline = self.cluster.now + limit;
+        if let Some(second) = default_policy::patience_ends(&self.cluster, pod) {
+            deadline = second.clamp(self.cluster.now, deadline);
+        }
         if let Some(drain) = self.cluster.drain_of(pod)
             && let Some(seconds) = self.cluster.termination_limit(pod)
         {

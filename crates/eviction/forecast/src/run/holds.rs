@@ -90,7 +90,6 @@ impl Holds {
 
     /// Returns what the controller would know about a pod that is held for a handover.
     pub(super) fn evidence(&self, cluster: &Cluster<'_>, pod: PodIndex) -> Evidence {
-        let facts = cluster.inventory.pod(pod);
         let makes_progress = cluster.now < self.progresses_until(cluster, pod);
 
         Evidence {
@@ -108,7 +107,6 @@ impl Holds {
             is_excluded_by_own_pods: !makes_progress
                 && cluster.state.has_self_anti_affinity(pod)
                 && usable_nodes(cluster, pod).is_empty(),
-            deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
             has_autoscaler: cluster
                 .drain_of(pod)
                 .is_some_and(|drain| drain.strategy.uses_node_pools || drain.strategy.scales_down),
@@ -131,13 +129,7 @@ impl Holds {
         let yields = default_policy::must_progress(cluster, pod)
             && can_return
             && neighbor_stranded_at(cluster, pod).is_some();
-        let stall = wait::stall_wait(
-            replica.is_surge_unschedulable,
-            is_last_pod(cluster, pod),
-            yields,
-        )
-        .as_secs()
-        .unsigned_abs();
+        let stall = wait::stall_wait(yields).as_secs().unsigned_abs();
         after_request
             .max(after_progress)
             .saturating_sub(STALL_SECONDS - stall)

@@ -83,7 +83,7 @@ pub(super) fn check_rolled_out<'a>(
 
 /// Returns what the hold of a pod of an older revision is waiting for.
 fn awaited_from_rollout<'a>(workload: &Workload<'a>, now: Timestamp) -> Awaited<'a> {
-    let min_ready = workload.deployment.min_ready_seconds;
+    let min_ready = workload.min_ready_seconds();
     let (available, starting): (Vec<_>, Vec<_>) = workload
         .newest_pods()
         .partition(|pod| pod.is_available(min_ready, now));
@@ -185,7 +185,7 @@ impl<'a> Awaited<'a> {
 
         match self {
             Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
-            Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
+            Self::Rolling(replacement) => replacement.describe(workload.min_ready_seconds()),
             Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
             Self::Restart if deployment.strategy == Strategy::Recreate => {
                 format!(
@@ -212,7 +212,7 @@ impl<'a> Awaited<'a> {
                 };
                 format!(
                     "{}; this pod keeps serving until {floor} {pods} available (now {serving})",
-                    replacement.describe(deployment.min_ready_seconds)
+                    replacement.describe(workload.min_ready_seconds())
                 )
             }
             Self::Turn => {

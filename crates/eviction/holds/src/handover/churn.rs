@@ -7,13 +7,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::ops::ControlFlow;
-
 use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use jiff::SignedDuration;
 
-use super::hold_status::release;
-use super::plan::{Input, Plan};
+use super::plan::Input;
 use super::situation::Workload;
 use crate::evictors::KARPENTER;
 use crate::policy::Settings;
@@ -24,44 +21,40 @@ use crate::view::{PodView, Strategy};
 /// `consolidateAfter`, so a cycle needs a short value.
 const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(5);
 
-/// Releases the new holds that would continue a cycle, if Belay cannot write leases or Karpenter is known to ignore
-/// them. Breaks if it released any, or if Karpenter's version must be read first, so that the plan is executed before
-/// any handover starts.
-pub(super) fn skip_repeated_handovers(
+/// Returns whether a new hold continues a cycle if Karpenter ignores leases.
+pub(super) fn needs_karpenter_version(
     input: &Input<'_>,
     workload: &Workload<'_>,
     settings: &Settings,
-    plan: &mut Plan,
-) -> ControlFlow<()> {
-    let repeated: Vec<&HoldView> = input
-        .holds
-        .iter()
-        .filter(|(hold, victim)| victim.is_some_and(|pod| is_repeated(input, workload, hold, pod)))
-        .map(|(hold, _)| *hold)
-        .collect();
-    if repeated.is_empty() {
-        return ControlFlow::Continue(());
+) -> bool {
+    let mut holds = input.holds.iter();
+    settings.can_mark_pods()
+        && holds.any(|(hold, pod)| pod.is_some_and(|pod| is_repeated(input, workload, hold, pod)))
+}
+
+/// Returns why a new hold must not start a handover: it would continue a cycle, and no lease can prevent that.
+pub(super) fn reason_to_skip(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    settings: &Settings,
+    hold: &HoldView,
+    victim: &PodView,
+) -> Option<String> {
+    if !is_repeated(input, workload, hold, victim) {
+        return None;
     }
 
-    let remedy = match (settings.can_mark_pods(), input.is_karpenter_outdated) {
-        (false, _) => "enable evictionHold.detach.enabled".to_owned(),
-        (true, Some(true)) => format!("upgrade Karpenter to 1.{MIN_KARPENTER_MINOR}"),
-        // The leases are assumed to work, so another move is not treated as part of a cycle.
-        (true, Some(false)) => return ControlFlow::Continue(()),
-        (true, None) => {
-            plan.needs_karpenter_version = true;
-            return ControlFlow::Break(());
-        }
+    let remedy = if !settings.can_mark_pods() {
+        "enable evictionHold.detach.enabled".to_owned()
+    } else if input.preflight?.is_karpenter_outdated {
+        format!("upgrade Karpenter to 1.{MIN_KARPENTER_MINOR}")
+    } else {
+        return None;
     };
-
-    for hold in repeated {
-        let message = format!(
-            "Karpenter is moving the pod for the third time, and each handover makes it launch another node, so Belay \
-             skipped this one; to prevent that, {remedy}, or set the NodePool's consolidateAfter to 1m or more"
-        );
-        plan.add(release(hold, Outcome::Failed, message, input.now));
-    }
-    ControlFlow::Break(())
+    Some(format!(
+        "Karpenter is moving the pod for the third time, and each handover makes it launch another node, so Belay \
+         skipped this one; to prevent that, {remedy}, or set the NodePool's consolidateAfter to 1m or more"
+    ))
 }
 
 /// Returns whether a new hold follows two handovers, and Karpenter has launched the pod's node since the first started.

@@ -4,17 +4,15 @@
 //! turn. A hold remains bounded, because its deadline is extended only when a hold that was requested no later is
 //! handed over or loses its pod.
 //!
-//! A deadline never exceeds the termination time of the pod's node.
+//! A deadline never exceeds [`Workload::latest_release`].
 
 use std::borrow::Cow;
 
 use jiff::Timestamp;
 
-use super::plan::{Input, Plan};
+use super::plan::Input;
 use super::situation::Workload;
-use crate::action::Action;
 use crate::policy::Mode;
-use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome, deadline};
 
 /// Added to the timeout of each later turn, for the removal of the previous pod and the creation of the next surge pod.
@@ -42,19 +40,14 @@ fn has_left_ahead_of(other: &HoldView, hold: &HoldView) -> bool {
     has_left && other.spec.requested_at <= hold.spec.requested_at
 }
 
-/// Returns the holds with their current deadlines.
+/// Returns the hold with its current deadline.
 ///
 /// A changed deadline is also set in the status, because the spec is immutable and the start of a node's notice period
 /// is otherwise known only in memory.
-pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
-    input
-        .holds
-        .iter()
-        .map(|&(hold, victim)| (with_current_deadline(input, hold), victim))
-        .collect()
-}
-
-fn with_current_deadline<'a>(input: &Input<'_>, hold: &'a HoldView) -> Cow<'a, HoldView> {
+pub(super) fn with_current_deadline<'a>(
+    input: &Input<'_>,
+    hold: &'a HoldView,
+) -> Cow<'a, HoldView> {
     let current = current_deadline(input, hold);
     if current == hold.spec.deadline {
         return Cow::Borrowed(hold);
@@ -66,11 +59,11 @@ fn with_current_deadline<'a>(input: &Input<'_>, hold: &'a HoldView) -> Cow<'a, H
     Cow::Owned(changed)
 }
 
-/// Returns the hold's deadline, extended for its turn and capped by its node's termination.
+/// Returns the hold's deadline, extended for its turn and capped by its node and its client.
 fn current_deadline(input: &Input<'_>, hold: &HoldView) -> Timestamp {
     let cap = input
         .workload
-        .and_then(|workload| workload.final_deadline(&hold.spec));
+        .and_then(|workload| workload.latest_release(&hold.spec));
 
     let mut extended = hold.spec.deadline;
     if let Some(turn_deadline) = turn_deadline(input, hold) {
@@ -99,38 +92,20 @@ fn turn_deadline(input: &Input<'_>, hold: &HoldView) -> Option<Timestamp> {
     Some(deadline(started_at, seconds))
 }
 
-/// Describes the expiry of a hold that was waiting for `awaited`.
-pub(super) fn describe_timeout(workload: &Workload<'_>, hold: &HoldView, awaited: &str) -> String {
-    let time = hold.spec.deadline.strftime("%H:%M:%SZ");
+/// Describes the expiry of a hold.
+pub(super) fn describe_timeout(workload: &Workload<'_>, hold: &HoldView) -> String {
     // The stored deadline is truncated to seconds.
-    let is_set_by_node = workload
-        .final_deadline(&hold.spec)
-        .is_some_and(|limit| limit.as_second() <= hold.spec.deadline.as_second());
-
-    if is_set_by_node {
-        format!("timed out at {time} waiting for {awaited}, because the node is about to terminate")
+    let is_set_by = |limit: Option<Timestamp>| {
+        limit.is_some_and(|limit| limit.as_second() <= hold.spec.deadline.as_second())
+    };
+    let cause = if is_set_by(workload.final_deadline(&hold.spec)) {
+        ", because the node is about to terminate"
+    } else if is_set_by(workload.latest_release(&hold.spec)) {
+        ", because the client would give up, or the node is a Spot instance that may be interrupted"
     } else {
-        format!("timed out at {time} waiting for {awaited}")
-    }
-}
+        ""
+    };
 
-/// Persists changed deadlines for holds that the plan does not otherwise write. Every other status update
-/// already includes the deadline.
-pub(super) fn persist(input: &Input<'_>, original_input: &Input<'_>, plan: &mut Plan) {
-    for hold in input.open_holds() {
-        if has_new_deadline(original_input, hold) && !plan.writes_hold(hold) {
-            plan.add(vec![Action::UpdateHold {
-                hold: hold.object(),
-                status: hold.status.clone(),
-            }]);
-        }
-    }
-}
-
-fn has_new_deadline(original_input: &Input<'_>, hold: &HoldView) -> bool {
-    original_input
-        .holds
-        .iter()
-        .find(|(original, _)| original.uid == hold.uid)
-        .is_some_and(|(original, _)| original.status.deadline != hold.status.deadline)
+    let time = hold.spec.deadline.strftime("%H:%M:%SZ");
+    format!("timed out at {time} waiting for a replacement{cause}")
 }

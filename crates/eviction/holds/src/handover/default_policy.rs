@@ -1,7 +1,7 @@
 //! The rules that apply only under the default policy, whose workloads have owners who may not know of Belay.
 //!
 //! It holds an eviction only to keep a workload's last available pod during a drain, or to open a `minAvailable` budget.
-//! [`crate::policy::supported`] decides which workloads it skips.
+//! It does so only while that does no harm. [`crate::policy::supported`] decides which workloads it skips.
 //!
 //! Webhook replicas need no coordination. They see the changes of nodes in the same order, and decide only after they
 //! have seen the signal on the pod's own node. The request for the pod whose node got its signal last therefore finds no
@@ -10,15 +10,26 @@
 #[cfg(test)]
 mod tests;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
 use crate::action::HoldLabels;
 use crate::answer::Allowed;
-use crate::evictors::KARPENTER;
-use crate::policy::{BudgetEffect, Settings};
-use crate::view::hold::HoldView;
+use crate::evictors::{self, RetryLimit};
+use crate::node_removal::{self, AWS_SPOT_NOTICE, NodeRemoval};
+use crate::policy::{BudgetEffect, Consent, Settings};
+use crate::view::hold::{HoldSpec, HoldView};
 use crate::view::{DeploymentView, PodView};
+
+/// The most of `minReadySeconds` that a handover waits for. That value paces a rollout, and many eviction clients give up
+/// after a few minutes.
+pub const MAX_MIN_READY_SECONDS: i32 = 30;
+
+/// Returns whether the workload's holds must give way to its neighbors, its client and its own shutdown. A pod that a
+/// budget blocks would not leave any sooner, so it always gets its handover.
+pub fn must_do_no_harm(workload: &Workload<'_>) -> bool {
+    workload.consent == Consent::Default && workload.budget != BudgetEffect::NeedsExtraPod
+}
 
 /// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
 pub fn exemption(
@@ -30,7 +41,95 @@ pub fn exemption(
     if settings.is_default_policy() && !workload.has_removal_signal(pod) {
         return Some(Allowed::NoRemovalSignal);
     }
-    exemption_in_drain(workload, settings, pod, now)
+    exemption_in_drain(workload, settings, pod, now).or_else(|| {
+        let is_optional =
+            settings.is_default_policy() && workload.budget != BudgetEffect::NeedsExtraPod;
+        let why = lack_of_room(workload, pod, now).filter(|_| is_optional)?;
+        Some(Allowed::NoRoom(why))
+    })
+}
+
+/// Returns why the cache shows that no extra pod can run.
+fn lack_of_room(workload: &Workload<'_>, pod: &PodView, now: Timestamp) -> Option<&'static str> {
+    let can_add_node = workload
+        .removal_of(pod)
+        .is_some_and(|removal| removal.is_by_autoscaler() || removal.traits.is_in_node_group);
+    if !workload.has_schedulable_node && !can_add_node {
+        return Some("every node is cordoned, so no replacement pod can start; uncordon a node");
+    }
+
+    if exceeds_max_surge(workload) && workload.has_stalled_rollout(pod, now) {
+        return Some(
+            "a stalled rollout uses all of maxSurge, so Belay adds no pod; fix or undo it",
+        );
+    }
+    None
+}
+
+/// Returns the reason to allow an eviction whose client would give up at the first denial. A known user name takes
+/// precedence over the field manager of the node's cordon.
+pub fn client_without_retries(
+    settings: &Settings,
+    user: &str,
+    removal: Option<&NodeRemoval>,
+) -> Option<Allowed> {
+    if let Some(client) = evictors::recognize(user) {
+        return (client.limit == RetryLimit::Once).then_some(Allowed::IgnoredEvictor);
+    }
+
+    let manager = removal?.traits.cordon_manager.as_deref()?;
+    let mut managers = settings.non_retrying_managers.iter();
+    managers
+        .any(|listed| listed == manager)
+        .then(|| Allowed::IgnoredCordon(manager.into()))
+}
+
+/// Explains an [`exemption`] in the status of a hold.
+pub(super) fn describe(exemption: &Allowed) -> String {
+    let why = match exemption {
+        Allowed::NoRemovalSignal => "the pod's node has no removal signal",
+        Allowed::LeftToBudget => "a PodDisruptionBudget protects the last pod",
+        Allowed::NoRoom(why) => why,
+        _ => "another pod is available on a node that is not being removed",
+    };
+    why.to_owned()
+}
+
+/// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
+/// has no signal.
+pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
+    if !must_do_no_harm(workload) {
+        return None;
+    }
+    let grace_period = workload.deployment.template.grace_period_seconds;
+
+    let patience = hold.client().and_then(|it| it.patience(grace_period));
+    let gives_up_at = patience.and_then(|patience| hold.requested_at.checked_add(patience).ok());
+
+    let time_to_stop = node_removal::time_to_stop(grace_period);
+    let stops_at = assumed_interruption(workload, hold)
+        .and_then(|interrupted_at| interrupted_at.checked_sub(time_to_stop).ok());
+
+    node_removal::earlier(gives_up_at, stops_at)
+}
+
+/// Returns when a cordoned Spot instance on AWS terminates, if its drain is an interruption. An EKS managed node group
+/// drains for an interruption and for an update in the same way.
+fn assumed_interruption(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
+    let removal = workload.node_removals.get(&*hold.victim_node)?;
+    if !removal.traits.is_aws_spot || !removal.only_cordoned {
+        return None;
+    }
+
+    // A node that has outlived one notice period was not cordoned for an interruption, but can be drained for one.
+    let since_cordon = hold.requested_at.duration_since(removal.since);
+    let is_recent = (SignedDuration::ZERO..AWS_SPOT_NOTICE).contains(&since_cordon);
+    let noticed_at = if is_recent {
+        removal.since
+    } else {
+        hold.requested_at
+    };
+    noticed_at.checked_add(AWS_SPOT_NOTICE).ok()
 }
 
 /// Like [`exemption`], but assumes that the pod's node is being drained.
@@ -47,7 +146,7 @@ pub fn exemption_in_drain(
     let remains = |other: &PodView| {
         other.node != pod.node
             && workload.is_stable_node(other.node.as_deref())
-            && other.is_available(workload.deployment.min_ready_seconds, now)
+            && other.is_available(workload.min_ready_seconds(), now)
             && !other.is_detached()
             && !other.shutdown.is_evicted
             && !workload.may_be_scaled_down(other)
@@ -84,20 +183,14 @@ pub fn labels(deployment: &DeploymentView, settings: &Settings) -> HoldLabels {
 /// Returns whether the pod's hold ends as soon as it stalls, even if the pod is the last.
 ///
 /// Many eviction clients give up after a few minutes. Karpenter does not, and its new nodes can have a bad image.
-pub(super) fn must_progress(workload: &Workload<'_>, settings: &Settings, pod: &PodView) -> bool {
-    let removal = workload.removal_of(pod);
-    let is_by_karpenter = removal.is_some_and(|removal| removal.tainted_by == Some(&KARPENTER));
-    settings.is_default_policy() && !is_by_karpenter
+pub(super) fn must_progress(workload: &Workload<'_>, pod: &PodView) -> bool {
+    workload.consent == Consent::Default && !workload.is_drained_by_karpenter(pod)
 }
 
 /// Returns whether another handover of the workload has failed since this pod's eviction was requested. A second attempt
 /// would only delay the drain again.
-pub(super) fn follows_failure(
-    workload: &Workload<'_>,
-    settings: &Settings,
-    requested_at: Timestamp,
-) -> bool {
-    settings.is_default_policy() && workload.last_failure_at.is_some_and(|at| at > requested_at)
+pub(super) fn follows_failure(workload: &Workload<'_>, requested_at: Timestamp) -> bool {
+    must_do_no_harm(workload) && workload.last_failure_at.is_some_and(|at| at > requested_at)
 }
 
 /// Returns whether the drain of a failed hold has ended, because its node has lost its removal signal since.
@@ -114,10 +207,14 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
         && !pauses
 }
 
-/// Returns whether another pod would exceed `maxSurge`, as it can during a stalled rollout.
-pub(super) fn lacks_surge_capacity(workload: &Workload<'_>, settings: &Settings) -> bool {
+/// Returns whether no pod may be added, because it would exceed `maxSurge`.
+pub(super) fn lacks_surge_capacity(workload: &Workload<'_>) -> bool {
+    must_do_no_harm(workload) && exceeds_max_surge(workload)
+}
+
+fn exceeds_max_surge(workload: &Workload<'_>) -> bool {
     let deployment = workload.deployment;
     let replicas = deployment.replicas.unsigned_abs();
     let limit = replicas.saturating_add(deployment.strategy.max_surge_pods(replicas));
-    settings.is_default_policy() && workload.active_pods().count() >= limit as usize
+    workload.active_pods().count() >= limit as usize
 }

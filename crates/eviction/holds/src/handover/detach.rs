@@ -27,18 +27,15 @@ use jiff::Timestamp;
 
 use super::awaited::{Awaited, check_rolled_out};
 use super::endpoint_removal::{self, Step};
-use super::hold_status::{
-    POD_GONE, abandon, event, held_event, is_abandoned, release, update_waiting_status,
-};
-use super::last_pod;
+use super::hold_status::event;
+use super::life_cycle::{Method, OpenHold, Stage};
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{deadlines, default_policy, min_ready};
+use super::{default_policy, min_ready};
 use crate::action::{Action, Detachment};
-use crate::answer::Held;
 use crate::drain::is_unrequested;
-use crate::policy::{Mode, Settings, Unsupported};
-use crate::view::hold::{HoldStatus, HoldView, Outcome};
+use crate::policy::Settings;
+use crate::view::hold::{HoldView, Outcome};
 use crate::view::{DeploymentView, HoldMark, PodView, Spread};
 
 /// The active pods that the ReplicaSet of a detached pod controls.
@@ -97,14 +94,6 @@ pub(super) fn desired_pods(workload: &Workload<'_>, pod: &PodView) -> usize {
         .unwrap_or(0)
 }
 
-/// Returns whether the API server rejects the pods that the ReplicaSet of `victim` lacks.
-pub(super) fn lacks_pods(workload: &Workload<'_>, victim: &PodView) -> bool {
-    let has_failure = workload
-        .replica_set_of(victim)
-        .is_some_and(|set| set.failure.is_some());
-    has_failure && attached_pods(workload, victim).count() < desired_pods(workload, victim)
-}
-
 /// Returns since when the pod is detached, in Unix seconds.
 fn detached_since(pod: &PodView) -> Option<i64> {
     match pod.hold_mark? {
@@ -115,7 +104,7 @@ fn detached_since(pod: &PodView) -> Option<i64> {
 
 /// Returns whether a released pod is still replaced. Its replacement can fail while a budget denies its eviction.
 pub(super) fn is_still_replaced(workload: &Workload<'_>, victim: &PodView, now: Timestamp) -> bool {
-    let ready_seconds = workload.deployment.min_ready_seconds;
+    let ready_seconds = workload.min_ready_seconds();
     let siblings = Siblings::of(workload, victim, None, ready_seconds, now);
     if siblings.vacancies == 0 {
         return true;
@@ -138,7 +127,7 @@ pub(crate) fn superseded_by<'a>(
         return None;
     }
 
-    let ready_seconds = workload.deployment.min_ready_seconds;
+    let ready_seconds = workload.min_ready_seconds();
     let siblings = Siblings::of(workload, victim, None, ready_seconds, now);
     if siblings.vacancies > 0 {
         return None;
@@ -172,7 +161,7 @@ pub(super) fn awaited<'a>(
         .filter_map(detached_since)
         .min()
         .unwrap_or_default();
-    let ready_seconds = min_ready::required_seconds(workload.deployment);
+    let ready_seconds = min_ready::required_seconds(workload);
     let stable_from = (!is_requested).then_some(since);
     let Siblings {
         mut others,
@@ -230,95 +219,94 @@ pub fn concurrency(deployment: &DeploymentView, settings: &Settings) -> usize {
         .max(1)
 }
 
-/// The state used by one reconcile.
-struct DetachReconciler<'a> {
+pub(super) struct Detach<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
     settings: &'a Settings,
-    unsupported: Option<Unsupported>,
-}
-
-/// Reconciles the open holds of a workload that uses Detach handovers, oldest first.
-pub(super) fn reconcile<'a>(
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
-    settings: &'a Settings,
+    /// False after the policy has switched to another method.
     may_detach: bool,
-    holds: &[(&'a HoldView, Option<&'a PodView>)],
-    plan: &mut Plan,
-) {
-    let reconciler = DetachReconciler {
-        input,
-        workload,
-        settings,
-        unsupported: workload.supported(settings).err(),
-    };
+    /// The held pods that this reconcile has found a replacement for.
+    replaced: Vec<&'a PodView>,
+    /// Those of them that it removes from their Services.
+    made_unready: Vec<&'a PodView>,
+}
 
-    let can_detach = may_detach
-        && reconciler.unsupported.is_none()
-        && !default_policy::lacks_surge_capacity(workload, settings);
-    let limit = if can_detach {
-        concurrency(workload.deployment, settings)
-    } else {
-        0
-    };
-    let detached_count = holds
-        .iter()
-        .filter_map(|(_, victim)| *victim)
-        .filter(|pod| pod.is_active() && pod.is_detached())
-        .count();
-    let mut free_slots = limit.saturating_sub(detached_count);
-
-    let mut replaced: Vec<&PodView> = Vec::new();
-    for (hold, victim) in holds.iter().copied() {
-        let Some(victim) = victim.filter(|victim| victim.is_active()) else {
-            plan.add(reconciler.victim_gone(hold));
-            continue;
-        };
-
-        let is_replaced = victim.is_detached()
-            && reconciler.releasable(hold, victim, plan) > count_siblings(&replaced, victim);
-        if is_replaced {
-            replaced.push(victim);
-        }
-        if let Some(ending) = reconciler.end(hold, victim, is_replaced, plan) {
-            plan.add(ending);
-            continue;
+impl<'a> Method<'a> for Detach<'a> {
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage {
+        if !pod.is_detached() {
+            let is_second_return = was_returned(hold, pod) && hold.status.reverted_at.is_some();
+            if is_second_return {
+                let why = "another client returned the detached pod to its ReplicaSet twice";
+                return Stage::Ended(Outcome::Reverted, why.to_owned());
+            }
+            return Stage::Unfinished;
         }
 
-        plan.add(Vec::from_iter(endpoint_removal::undo(victim)));
-        plan.wake(hold.spec.deadline);
-        let is_due = reconciler.awaited(hold, victim) == Awaited::Detach
-            && !default_policy::follows_failure(workload, settings, hold.spec.requested_at);
-        if free_slots > 0 && is_due {
-            free_slots -= 1;
-            plan.add(reconciler.detach(hold, victim));
-        } else {
-            plan.add(reconciler.wait(hold, victim));
+        if self.releasable(hold, pod, plan) > count_siblings(&self.replaced, pod) {
+            self.replaced.push(pod);
+            if self.has_available_pod() {
+                return self.leave_services(hold, pod, plan);
+            }
         }
+
+        // A deleted ReplicaSet is not treated as scaled down. The release would return the pod to that ReplicaSet, and
+        // the garbage collector would then delete the pod.
+        let replica_set = self.workload.replica_set_of(pod);
+        if replica_set.is_some_and(|set| set.replicas == 0) {
+            let why = "the pod's ReplicaSet was scaled down";
+            return Stage::Ended(Outcome::NotNeeded, why.to_owned());
+        }
+        Stage::Unfinished
     }
 
-    if !holds.is_empty() {
-        min_ready::wake_when_available(workload, plan, input.now);
+    /// A detached pod is evicted only after its release.
+    fn has_removed(&self, _: &HoldView) -> bool {
+        false
+    }
+
+    fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
+        if !holds.is_empty() {
+            min_ready::wake_when_available(self.workload, plan, self.input.now);
+        }
+
+        let mut free_slots = self.free_slots();
+        for open in holds {
+            if open.status.endpoint_removal_started_at.is_none() {
+                plan.add(Vec::from_iter(endpoint_removal::undo(open.victim)));
+            }
+
+            let is_due = open.awaited == Awaited::Detach
+                && !default_policy::follows_failure(self.workload, open.hold.spec.requested_at);
+            if free_slots > 0 && is_due {
+                free_slots -= 1;
+                plan.add(self.detach(open));
+            } else {
+                plan.add(self.wait(open));
+            }
+        }
     }
 }
 
-/// Counts the pods that have the same ReplicaSet as `victim`.
-fn count_siblings(pods: &[&PodView], victim: &PodView) -> usize {
-    pods.iter()
-        .filter(|pod| pod.replica_set == victim.replica_set)
-        .count()
-}
-
-impl<'a> DetachReconciler<'a> {
-    fn awaited(&self, hold: &HoldView, victim: &PodView) -> Awaited<'a> {
-        awaited(self.workload, victim, !is_unrequested(hold), self.input.now)
+impl<'a> Detach<'a> {
+    pub(super) fn new(
+        input: &'a Input<'a>,
+        workload: &'a Workload<'a>,
+        settings: &'a Settings,
+        may_detach: bool,
+    ) -> Self {
+        Self {
+            input,
+            workload,
+            settings,
+            may_detach,
+            replaced: Vec::new(),
+            made_unready: Vec::new(),
+        }
     }
 
     /// Returns how many detached pods of the victim's ReplicaSet can be released.
     fn releasable(&self, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> usize {
         let now = self.input.now;
-        let deployment = self.workload.deployment;
 
         let (mut ended, open): (Vec<_>, Vec<_>) = self
             .input
@@ -334,23 +322,25 @@ impl<'a> DetachReconciler<'a> {
             .collect();
         let mut since = detach_times.iter().copied().min().unwrap_or_default();
 
-        // Each pod that was released at or after `since`, and was not returned, uses up one of the new pods. That pod's
+        // Each pod that was released at or after `since`, and needs a replacement, uses up one of the new pods. That
         // replacement can be older than `since`, so move `since` back to the creation of its hold.
         let mut removed = 0;
         ended.sort_by_key(|(other, _)| std::cmp::Reverse(other.status.released_at));
         for (other, pod) in ended {
             let is_returned = pod.is_some_and(|pod| pod.is_active() && !pod.is_detached());
+            let needs_replacement =
+                !is_returned && other.status.outcome != Some(Outcome::NotNeeded);
             let released_at = other.status.released_at;
-            if !is_returned && released_at.is_some_and(|at| at.as_second() >= since) {
+            if needs_replacement && released_at.is_some_and(|at| at.as_second() >= since) {
                 since = since.min(other.created_at.as_second());
                 removed += 1;
             }
         }
 
         let ready_seconds = if min_ready::has_time_to_wait(hold, now, plan) {
-            min_ready::required_seconds(deployment)
+            min_ready::required_seconds(self.workload)
         } else {
-            deployment.min_ready_seconds
+            self.workload.min_ready_seconds()
         };
         let stable_from = is_unrequested(hold).then_some(since);
         let siblings = Siblings::of(self.workload, victim, stable_from, ready_seconds, now);
@@ -368,176 +358,53 @@ impl<'a> DetachReconciler<'a> {
     }
 
     fn has_available_pod(&self) -> bool {
-        let min_ready = self.workload.deployment.min_ready_seconds;
+        let min_ready = self.workload.min_ready_seconds();
         self.workload
             .active_pods()
             .any(|pod| !pod.is_detached() && pod.is_available(min_ready, self.input.now))
     }
 
-    /// Returns the actions that end a hold that has an outcome, or that is abandoned while no replacement makes progress.
-    fn end(
-        &self,
-        hold: &HoldView,
-        victim: &PodView,
-        is_replaced: bool,
-        plan: &mut Plan,
-    ) -> Option<Vec<Action>> {
-        let now = self.input.now;
-        if let Some((outcome, message)) = self.outcome(hold, victim, is_replaced) {
-            if outcome == Outcome::HandedOver
-                && let Some(removal) = self.remove_endpoint(hold, victim, plan)
-            {
-                return Some(removal);
+    /// Returns the stage of a replaced pod, which is released once it has left its Services.
+    fn leave_services(&mut self, hold: &HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage {
+        let leaving = self.made_unready.len();
+        match endpoint_removal::next_step(self.input, self.workload, hold, pod, leaving, plan) {
+            Step::Release => {
+                let why = "enough other pods are available";
+                return Stage::Ended(Outcome::HandedOver, why.to_owned());
             }
-            return Some(release(hold, outcome, message, now));
+            Step::MakeUnready => self.made_unready.push(pod),
+            Step::Wait => {}
         }
-
-        let is_progressing = !last_pod::is_stalled(hold)
-            && matches!(self.awaited(hold, victim), Awaited::Rolling(pod) if pod.obstacle().is_none());
-        if !is_progressing && is_abandoned(self.input, hold, plan) {
-            return Some(abandon(hold, now));
-        }
-        None
+        Stage::LeavingServices
     }
 
-    /// Returns the actions that remove a replaced pod from its Services, or `None` if the pod can be released now.
-    fn remove_endpoint(
-        &self,
-        hold: &HoldView,
-        victim: &PodView,
-        plan: &mut Plan,
-    ) -> Option<Vec<Action>> {
-        let step = endpoint_removal::next_step(self.input, self.workload, hold, victim, plan);
-        if step == Step::Release {
-            return None;
+    /// Returns how many more pods can be detached now.
+    fn free_slots(&self) -> usize {
+        let can_detach = self.may_detach
+            && self.workload.supported(self.settings).is_ok()
+            && !default_policy::lacks_surge_capacity(self.workload);
+        if !can_detach {
+            return 0;
         }
 
-        let now = self.input.now;
-        let awaited = Awaited::EndpointRemoval;
-        let message = awaited.describe(self.workload);
-        let mut status = hold.status.waiting(awaited.reason(), message, false, now);
-        status.endpoint_removal_started_at.get_or_insert(now);
-
-        // The hold records the start first, so that the removal ends whatever happens to the pod's condition.
-        let mut steps = update_waiting_status(self.workload.deployment, hold, status);
-        if step == Step::MakeUnready {
-            steps.push(Action::SetPodReady {
-                pod: victim.object(),
-                is_ready: false,
-            });
-        }
-        Some(steps)
-    }
-
-    /// Returns the outcome and its message if the handover has succeeded, has failed or is no longer needed.
-    fn outcome(
-        &self,
-        hold: &HoldView,
-        victim: &PodView,
-        is_replaced: bool,
-    ) -> Option<(Outcome, String)> {
-        if let Some(why) = self.unsupported
-            && (why.ends_holds() || why == Unsupported::Recreate)
-        {
-            return Some((Outcome::NotNeeded, why.advice()));
-        }
-        if is_replaced && self.has_available_pod() {
-            let why = "enough other pods are available";
-            return Some((Outcome::HandedOver, why.to_owned()));
-        }
-
-        // A deleted ReplicaSet is not treated as scaled down. The release would return the pod to that ReplicaSet, and
-        // the garbage collector would then delete the pod.
-        let is_scaled_down = self
-            .workload
-            .replica_set_of(victim)
-            .is_some_and(|set| set.replicas == 0);
-        if is_scaled_down && victim.is_detached() {
-            let why = "the pod's ReplicaSet was scaled down";
-            return Some((Outcome::NotNeeded, why.to_owned()));
-        }
-
-        if self.input.now >= hold.spec.deadline {
-            let why = deadlines::describe_timeout(self.workload, hold, "a replacement");
-            return Some((Outcome::Expired, hold.status.ending_message(&why)));
-        }
-        if was_returned(hold, victim) && hold.status.reverted_at.is_some() {
-            let why = "another client returned the detached pod to its ReplicaSet twice";
-            return Some((Outcome::Reverted, why.to_owned()));
-        }
-
-        None
-    }
-
-    /// Releases a hold whose pod is terminating or gone.
-    fn victim_gone(&self, hold: &HoldView) -> Vec<Action> {
-        let is_rolled_over = hold.status.restarted_at.is_none()
-            && self.workload.is_outdated(&hold.spec)
-            && self.workload.has_ready_newest_pod();
-
-        let (outcome, message) = if is_rolled_over {
-            (
-                Outcome::HandedOver,
-                "a rollout of the Deployment is replacing the pod",
-            )
-        } else if self.input.now >= hold.spec.deadline {
-            (
-                Outcome::Expired,
-                "the hold timed out and the pod was removed before a replacement was available",
-            )
-        } else {
-            (Outcome::VictimGone, POD_GONE)
-        };
-        release(hold, outcome, message.to_owned(), self.input.now)
-    }
-
-    fn waiting_status(
-        &self,
-        hold: &HoldView,
-        victim: &PodView,
-        refusal: Option<&str>,
-    ) -> HoldStatus {
-        let now = self.input.now;
-        let awaited = self.awaited(hold, victim);
-        let denial = Held::awaiting(self.workload, victim, &awaited, hold.spec.deadline, now)
-            .with_blocker(victim, self.unsupported, refusal, now);
-        HoldStatus {
-            // If the pod is replaced again, it gets another full removal.
-            endpoint_removal_started_at: None,
-            ..hold
-                .status
-                .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
-        }
-    }
-
-    /// Returns why the API server rejects the write that detaches a pod. A new leader has not seen the rejection yet, and
-    /// keeps reporting the one in the hold.
-    fn refusal(&self, hold: &HoldView) -> Option<String> {
-        if let Some(why) = self.input.refused {
-            return Some(format!("cannot detach the pod (retrying): {why}"));
-        }
-
-        let is_stored = hold.status.is_refused() && hold.status.reason == Awaited::Detach.reason();
-        is_stored.then(|| hold.status.message.clone())
+        let detached = self.input.holds.iter().filter(|(hold, pod)| {
+            !hold.status.phase.is_released()
+                && pod.is_some_and(|pod| pod.is_active() && pod.is_detached())
+        });
+        concurrency(self.workload.deployment, self.settings).saturating_sub(detached.count())
     }
 
     /// Returns the actions that detach the pod.
-    fn detach(&self, hold: &HoldView, victim: &PodView) -> Vec<Action> {
-        let mut status = self.waiting_status(hold, victim, self.refusal(hold).as_deref());
-        status.restarted_at = None;
-        if was_returned(hold, victim) {
-            status.reverted_at.get_or_insert(self.input.now);
+    fn detach(&self, mut open: OpenHold<'_>) -> Vec<Action> {
+        let hold = open.hold;
+        open.status.restarted_at = None;
+        if was_returned(hold, open.victim) {
+            open.status.reverted_at.get_or_insert(self.input.now);
         }
 
-        // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a controller with a
-        // stale hold from detaching a pod that was already returned.
-        let mut steps = vec![Action::UpdateHold {
-            hold: hold.object(),
-            status,
-        }];
-        steps.extend(held_event(self.workload.deployment, hold));
+        let mut steps = open.confirm(self.workload);
         steps.push(Action::MarkPod {
-            pod: victim.object(),
+            pod: open.victim.object(),
             labels: default_policy::labels(self.workload.deployment, self.settings),
             detach: Some(Detachment {
                 owner: hold.spec.workload.clone(),
@@ -548,27 +415,21 @@ impl<'a> DetachReconciler<'a> {
     }
 
     /// Updates the status of a waiting hold. Emits `HandoverStarted` when its pod is first observed as detached.
-    fn wait(&self, hold: &HoldView, victim: &PodView) -> Vec<Action> {
-        let deployment = self.workload.deployment;
-
-        // Pods that wait for their turn share the rejection of the pod ahead of them.
-        let refusal = if self.input.refused.is_some() {
-            self.refusal(hold)
-        } else {
-            None
-        };
-        let mut status = self.waiting_status(hold, victim, refusal.as_deref());
-        let has_started = victim.is_detached() && status.restarted_at.is_none();
+    fn wait(&self, mut open: OpenHold<'_>) -> Vec<Action> {
+        let hold = open.hold;
+        let pod = open.victim;
+        let has_started = pod.is_detached() && open.status.restarted_at.is_none();
         if has_started {
-            status.restarted_at = Some(self.input.now);
+            open.status.restarted_at = Some(self.input.now);
         }
 
-        let mut steps = update_waiting_status(deployment, hold, status);
+        let mut steps = open.update(self.workload);
         if has_started {
             let note = format!(
                 "Detached pod {} on node {} from its ReplicaSet, so that a replacement starts before it is evicted",
-                victim.name, hold.spec.victim_node
+                pod.name, hold.spec.victim_node
             );
+            let deployment = self.workload.deployment;
             steps.push(event(
                 hold,
                 deployment,
@@ -578,13 +439,26 @@ impl<'a> DetachReconciler<'a> {
                 note,
             ));
         }
+
+        // The hold records the start of the removal first, so that it ends whatever happens to the pod's condition.
+        if self.made_unready.iter().any(|other| other.uid == pod.uid) {
+            steps.push(Action::SetPodReady {
+                pod: pod.object(),
+                is_ready: false,
+            });
+        }
         steps
     }
 }
 
+/// Counts the pods that have the same ReplicaSet as `victim`.
+fn count_siblings(pods: &[&PodView], victim: &PodView) -> usize {
+    pods.iter()
+        .filter(|pod| pod.replica_set == victim.replica_set)
+        .count()
+}
+
 /// Returns whether the pod was detached during this hold, and no longer is.
 fn was_returned(hold: &HoldView, victim: &PodView) -> bool {
-    hold.status.method == Some(Mode::Detach)
-        && hold.status.restarted_at.is_some()
-        && !victim.is_detached()
+    hold.status.restarted_at.is_some() && !victim.is_detached()
 }

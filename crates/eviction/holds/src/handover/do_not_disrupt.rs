@@ -11,8 +11,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
-
 use belay_kube_rules::duration::saturating_seconds;
 use jiff::Timestamp;
 
@@ -35,28 +33,18 @@ const RENEW_SECONDS: i64 = 30;
 /// down, the pod loses this much of its grace period.
 const EVICTION_SECONDS: i64 = 5;
 
-/// Treats Karpenter as having requested the evictions from a node that has a deadline, except those that another value of
-/// the annotation prevents. Karpenter is terminating that node, so a pod needs a lease even before its turn comes. The
-/// lease then prevents the real request.
-pub(super) fn assume_requests(
-    input: &Input<'_>,
-    holds: &mut [(Cow<'_, HoldView>, Option<&PodView>)],
-) {
-    let Some(workload) = input.workload else {
-        return;
-    };
-
-    for (hold, victim) in holds {
-        let is_terminated_by_karpenter = hold.spec.scale_up_exemption()
-            == Some(ScaleUpExemption::DoNotDisrupt)
-            && workload.node_deadline(&hold.spec.victim_node).is_some();
-        let awaits_request = is_unrequested(hold)
-            && !hold.status.phase.is_released()
-            && victim.is_some_and(|victim| victim.active_other_end(input.now).is_none());
-        if is_terminated_by_karpenter && awaits_request {
-            hold.to_mut().status.last_requested_at = Some(input.now);
-        }
-    }
+/// Returns whether Karpenter is terminating the node of a hold that has no eviction request, unless another value of the
+/// annotation prevents that request. Such a pod needs a lease even before its turn, which then prevents the real request.
+pub(super) fn is_as_good_as_requested(
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: Option<&PodView>,
+    now: Timestamp,
+) -> bool {
+    is_unrequested(hold)
+        && hold.spec.scale_up_exemption() == Some(ScaleUpExemption::DoNotDisrupt)
+        && workload.node_deadline(&hold.spec.victim_node).is_some()
+        && victim.is_some_and(|victim| victim.active_other_end(now).is_none())
 }
 
 /// Sets or renews the leases of ready, held pods that have a replacement and that Karpenter waits to evict, if Belay

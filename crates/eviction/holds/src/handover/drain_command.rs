@@ -6,8 +6,8 @@ use jiff::Timestamp;
 
 use super::plan::{HandoverRules, Input, Plan, Trial};
 use super::situation::Workload;
-use super::{detach, frozen, marks, method};
-use crate::policy::{self, Consent, Mode, Protection, Settings, Source, Unsupported};
+use super::{frozen, life_cycle, marks};
+use crate::policy::{self, Consent, Mode, OnBlocked, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
 };
@@ -104,7 +104,10 @@ pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldV
         resource_version: String::new(),
         created_at: now,
         spec,
-        status: HoldStatus::default(),
+        status: HoldStatus {
+            method: Some(Mode::Detach),
+            ..HoldStatus::default()
+        },
     }
 }
 
@@ -126,7 +129,10 @@ pub fn reconcile(
     };
     let protection = Protection {
         source: Source::Default,
-        settings: settings(workload.deployment),
+        settings: Settings {
+            on_blocked: OnBlocked::Wait,
+            ..settings(workload.deployment)
+        },
     };
     let input = Input {
         workload: Some(workload),
@@ -134,31 +140,17 @@ pub fn reconcile(
         holds: holds.iter().map(|hold| (hold, victim(hold))).collect(),
         live: None,
         outlook: None,
-        is_karpenter_outdated: None,
+        preflight: None,
         trials,
         refused: None,
         rules: &HandoverRules::default(),
         now,
     };
-    let open: Vec<_> = input
-        .holds
-        .iter()
-        .copied()
-        .filter(|(hold, _)| !hold.status.phase.is_released())
-        .collect();
 
     let mut plan = Plan::default();
-    detach::reconcile(
-        &input,
-        workload,
-        &protection.settings,
-        true,
-        &open,
-        &mut plan,
-    );
+    life_cycle::advance(&input, true, &mut plan);
     marks::finish_released(&input, &mut plan);
     frozen::wake_replica_sets(&input, workload, &mut plan);
-    method::record(&input, &mut plan);
     plan
 }
 

@@ -14,6 +14,7 @@ mod tests;
 
 use jiff::SignedDuration;
 
+use super::life_cycle::removal_start;
 use super::plan::{Input, Plan, TrialQuery, TrialResult};
 use super::progress::later;
 use super::situation::Workload;
@@ -41,17 +42,18 @@ pub(super) enum Step {
     Release,
 }
 
-/// Decides the next step, and schedules the reconcile or requests the trial that follows it.
+/// Decides the next step, and schedules the reconcile or requests the trial that follows it. This
+/// reconcile has already decided to make `made_unready` other pods unready.
 pub(super) fn next_step(
     input: &Input<'_>,
     workload: &Workload<'_>,
     hold: &HoldView,
     pod: &PodView,
+    made_unready: usize,
     plan: &mut Plan,
 ) -> Step {
     let now = input.now;
-    let started_at = hold.status.endpoint_removal_started_at.unwrap_or(now);
-    let ends_at = later(started_at, TIMEOUT);
+    let ends_at = later(removal_start(hold, now), TIMEOUT);
     let has_time = now < ends_at && ends_at <= hold.spec.deadline;
     let stays = pod.is_busy || workload.is_protected_from_karpenter(hold, pod, now);
     if !has_time || stays || !can_lose_requests(workload, pod) {
@@ -68,7 +70,7 @@ pub(super) fn next_step(
     }
 
     plan.wake(ends_at);
-    if must_await_sibling(workload, plan) {
+    if must_await_sibling(workload, made_unready + plan.needs_trials.len()) {
         return Step::Wait;
     }
 
@@ -98,21 +100,11 @@ fn can_lose_requests(workload: &Workload<'_>, pod: &PodView) -> bool {
 
 /// Returns whether another pod is leaving its Services, and one more would leave fewer ready pods than replicas. A dry run
 /// reserves nothing, so both pods could use the same disruption of a budget.
-fn must_await_sibling(workload: &Workload<'_>, plan: &Plan) -> bool {
-    let makes_unready = |action: &&Action| {
-        matches!(
-            action,
-            Action::SetPodReady {
-                is_ready: false,
-                ..
-            }
-        )
-    };
+fn must_await_sibling(workload: &Workload<'_>, about_to_leave: usize) -> bool {
     let unready = workload
         .active_pods()
         .filter(|pod| pod.shutdown.made_unready_at().is_some());
-    let leaving =
-        unready.count() + plan.needs_trials.len() + plan.actions().filter(makes_unready).count();
+    let leaving = unready.count() + about_to_leave;
 
     let ready = workload
         .active_pods()

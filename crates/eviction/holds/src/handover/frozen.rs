@@ -21,10 +21,7 @@ const WAKE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns whether the ReplicaSet lacks pods, and reports no reason for that.
 pub(super) fn is_frozen(workload: &Workload<'_>, set: &ReplicaSetView) -> bool {
-    let pods = workload
-        .active_pods()
-        .filter(|pod| pod.replica_set.as_ref() == Some(&set.uid) && !pod.is_detached());
-    set.failure.is_none() && pods.count() < usize::try_from(set.replicas).unwrap_or(0)
+    set.failure.is_none() && workload.lacks_pods(set)
 }
 
 /// Wakes each frozen ReplicaSet that Belay has detached a pod from. The hold's `restartedAt` paces these writes.

@@ -1,4 +1,4 @@
-//! Phase transitions of a hold (release, completion, deletion) and their Events. Shared by all methods.
+//! The status updates of an open hold, its release, and their Events.
 //!
 //! # Events
 //!
@@ -11,24 +11,17 @@
 //! - `HandoverFailed` (Warning, Release, workload): The hold was released without a replacement pod, with the outcome
 //!   `Expired`, `Failed` or `Reverted`. Follow the runbook for `BelayHandoverFailed`.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::plan::{Input, Plan};
-use super::progress::later;
-use super::{proactive, startup};
+use super::proactive;
 use crate::action::{Action, Event, Reference};
-use crate::policy::Trigger;
+use crate::drain;
+use crate::view::DeploymentView;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
-use crate::view::{DeploymentView, PodView};
-use crate::{drain, history};
 
-/// How long a released hold waits for its workload to become fully available before it is completed anyway. The held
-/// pod is gone by then, and recovery is up to the Deployment.
-const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
-
-/// The message of the outcome `VictimGone`. The pod can have been deleted, or evicted after it became unready.
-/// [`crate::hold::unprotected`] reports an eviction that should have been denied.
-pub(super) const POD_GONE: &str = "the pod was removed before a replacement was available";
+/// The message of the outcome `Abandoned`.
+pub(super) const ABANDONED: &str = "the eviction is no longer being requested";
 
 /// Updates an open hold's status if it changed. Emits `EvictionHeld` for a new hold that is not proactive, and
 /// `HandoverBlocked` when the handover becomes blocked.
@@ -61,7 +54,7 @@ pub(super) fn update_waiting_status(
 
 /// Returns the `EvictionHeld` Events when a hold is first reconciled. Proactive holds are skipped, because they have
 /// already emitted `NodeAboutToGo`.
-pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Action> {
+fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Action> {
     if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::NodeRemoval {
         return Vec::new();
     }
@@ -111,17 +104,6 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
     true
 }
 
-/// Releases a hold whose eviction is no longer being requested.
-pub(super) fn abandon(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    let why = "the eviction is no longer being requested";
-    release(
-        hold,
-        Outcome::Abandoned,
-        hold.status.ending_message(why),
-        now,
-    )
-}
-
 /// Releases the hold, and emits an Event. The release lasts for the rest of the drain, except that the webhook can hold
 /// the pod again after the outcome `NotNeeded` or `Abandoned`.
 pub(super) fn release(
@@ -163,64 +145,6 @@ pub(super) fn release(
     ]
 }
 
-/// Completes a released hold whose pod was not evicted, once its drain is over. If the node's removal triggers
-/// proactive handovers, the hold remains released until that removal has been canceled, which
-/// prevents another one.
-pub(super) fn complete_if_not_evicted(
-    input: &Input<'_>,
-    hold: &HoldView,
-    victim: &PodView,
-    plan: &mut Plan,
-) -> Vec<Action> {
-    if victim.terminating {
-        return Vec::new();
-    }
-
-    let is_removal_canceled = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
-        || hold.status.node_removal_canceled_at.is_some();
-    let starts_on_node_removal = input
-        .protection
-        .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
-    // The default policy holds a pod only on a node with a removal signal.
-    let has_lost_signal = input
-        .protected_workload()
-        .is_some_and(|(workload, settings)| {
-            settings.is_default_policy() && !workload.has_removal_signal(victim)
-        });
-    let has_failed = hold.status.outcome.is_some_and(Outcome::is_failure);
-
-    let mut status = hold.status.clone();
-    if is_drain_over(input, hold, plan) {
-        status = with_remark(
-            &status,
-            "the pod was not evicted, so its next eviction starts a new hold",
-        );
-        if is_removal_canceled {
-            status.phase = Phase::Completed;
-            status.completed_at = Some(input.now);
-        }
-    } else if is_removal_canceled && (starts_on_node_removal || has_lost_signal) && has_failed {
-        // Record this now, because the node may be marked for removal again before the drain ends.
-        status = with_node_removal_canceled(&status, input.now);
-    }
-
-    if status == hold.status {
-        return Vec::new();
-    }
-    vec![Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }]
-}
-
-/// Records that the hold's node is no longer being removed. Keeps the time of an earlier record.
-pub(super) fn with_node_removal_canceled(status: &HoldStatus, now: Timestamp) -> HoldStatus {
-    HoldStatus {
-        node_removal_canceled_at: status.node_removal_canceled_at.or(Some(now)),
-        ..status.clone()
-    }
-}
-
 /// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.
 pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
     let mut status = status.clone();
@@ -229,60 +153,6 @@ pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
         status.message.push_str(remark);
     }
     status
-}
-
-/// Completes a released hold whose pod is gone, once the caller considers the workload recovered, or
-/// `RECOVERY_TIMEOUT` after the release.
-pub(super) fn complete(
-    hold: &HoldView,
-    is_fully_available: bool,
-    plan: &mut Plan,
-    now: Timestamp,
-) -> Vec<Action> {
-    let give_up_at = hold
-        .status
-        .released_at
-        .map_or(now, |at| later(at, RECOVERY_TIMEOUT));
-    if !is_fully_available && now < give_up_at {
-        plan.wake(give_up_at);
-        return Vec::new();
-    }
-
-    let status = HoldStatus {
-        phase: Phase::Completed,
-        completed_at: Some(now),
-        ..hold.status.clone()
-    };
-    vec![Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }]
-}
-
-/// Archives or deletes a completed hold when that is due. The hold is kept while its pod's drain continues, because it
-/// records the release, and while the default policy needs it to estimate a startup.
-pub(super) fn delete_after_ttl(
-    input: &Input<'_>,
-    hold: &HoldView,
-    victim: Option<&PodView>,
-    plan: &mut Plan,
-) -> Vec<Action> {
-    if victim.is_some() && !is_drain_over(input, hold, plan) {
-        return Vec::new();
-    }
-    if let Some((workload, settings)) = input.protected_workload()
-        && settings.is_default_policy()
-        && startup::depends_on(workload, hold)
-    {
-        return Vec::new();
-    }
-
-    let (due_at, write) = history::next_write(hold, victim.is_some(), input.rules.history_ttl);
-    if input.now < due_at {
-        plan.wake(due_at);
-        return Vec::new();
-    }
-    vec![write]
 }
 
 /// Returns an Event on the workload that refers to the held pod.

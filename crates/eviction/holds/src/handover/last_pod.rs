@@ -15,6 +15,7 @@ use super::hold_status::event;
 use super::plan::Plan;
 use super::progress::Handover;
 use super::situation::Workload;
+use super::startup;
 use crate::answer::format_time;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, WaitReason};
@@ -77,13 +78,10 @@ pub fn has_waited_too_long(
         return false;
     }
 
+    let expected = startup::expected(workload, victim, now);
     let is_starting = others().any(|pod| {
-        let (Some(starting), Some(allowance)) =
-            (pod.startup.underway(), workload.startup_allowance(victim))
-        else {
-            return false;
-        };
-        pod.node.is_some() && !starting.is_failing && now.duration_since(starting.since) < allowance
+        let starting = pod.startup.underway().filter(|it| !it.is_failing);
+        pod.node.is_some() && starting.is_some_and(|it| now.duration_since(it.since) < expected)
     });
     !is_starting && now.duration_since(hold.spec.requested_at) >= ALERT_AFTER
 }

@@ -15,8 +15,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::detach::{desired_pods, is_still_replaced, lacks_pods, superseded_by};
-use super::method::SWITCHING;
+use super::detach::{desired_pods, is_still_replaced, superseded_by};
 use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
@@ -127,11 +126,10 @@ pub fn restore(
     writes
 }
 
-/// Returns whether the pod must be marked without being detached. This is only done when a method starts, so that Belay
+/// Returns whether the pod must be marked without being detached. This is only done for a new hold, so that Belay
 /// does not fight with a client that removes the label.
 fn needs_mark(workload: &Workload<'_>, settings: &Settings, hold: &HoldView, plan: &Plan) -> bool {
-    let is_method_starting = hold.status.phase == Phase::Pending || hold.status.reason == SWITCHING;
-    if !is_method_starting || !settings.can_mark_pods() {
+    if hold.status.phase != Phase::Pending || !settings.can_mark_pods() {
         return false;
     }
 
@@ -314,7 +312,10 @@ impl ReleasedPod<'_> {
     /// A ReplicaSet whose pods are rejected retries less and less often, and does not observe the deletion of a detached
     /// pod. Returning the pod resets that backoff, so the replacement is created as soon as quota is free.
     fn lacks_replacement(&self) -> bool {
-        !self.is_handed_over() && !self.is_node_terminating() && lacks_pods(self.workload, self.pod)
+        let replica_set = self.workload.replica_set_of(self.pod);
+        let is_rejected =
+            replica_set.is_some_and(|set| set.failure.is_some() && self.workload.lacks_pods(set));
+        is_rejected && !self.is_handed_over() && !self.is_node_terminating()
     }
 
     /// Returns whether a detached pod must be evicted, even if its drain was canceled.
@@ -327,7 +328,7 @@ impl ReleasedPod<'_> {
     /// replacement is therefore evicted only for a known user name, or from a node with a deadline.
     fn would_karpenter_evict(&self) -> bool {
         let is_known_client = evictors::recognize(&self.hold.spec.evictor) == Some(&KARPENTER);
-        self.workload.is_drained_by_karpenter(self.hold)
+        self.workload.is_drained_by_karpenter(self.pod)
             && (is_known_client || self.is_handed_over() || self.has_node_deadline())
     }
 

@@ -24,11 +24,15 @@ pub const MIN_READY_LABEL: &str = "belay.dev/min-ready-seconds";
 pub const PROPAGATION_SECONDS: i32 = 3;
 
 /// Returns how long a replacement pod must be ready before the old pod is removed.
-pub(super) fn required_seconds(deployment: &DeploymentView) -> i32 {
+pub(super) fn required_seconds(workload: &Workload<'_>) -> i32 {
+    let delay = propagation_seconds(workload.deployment);
+    workload.min_ready_seconds().max(delay)
+}
+
+fn propagation_seconds(deployment: &DeploymentView) -> i32 {
     let needs_delay =
         deployment.template.lacks_pre_stop_hook && deployment.strategy != Strategy::Recreate;
-    let delay = if needs_delay { PROPAGATION_SECONDS } else { 0 };
-    deployment.min_ready_seconds.max(delay)
+    if needs_delay { PROPAGATION_SECONDS } else { 0 }
 }
 
 /// Returns whether the hold's deadline leaves time for the delay, and schedules a reconcile for when it no longer does.
@@ -46,10 +50,7 @@ pub(super) fn has_time_to_wait(hold: &HoldView, now: Timestamp, plan: &mut Plan)
 
 /// Schedules a reconcile for when the next pod passes `minReadySeconds` or the delay, which causes no watch event.
 pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
-    let delays = [
-        workload.deployment.min_ready_seconds,
-        required_seconds(workload.deployment),
-    ];
+    let delays = [workload.min_ready_seconds(), required_seconds(workload)];
     let next_available_at = workload
         .active_pods()
         .flat_map(|pod| delays.map(|delay| pod.available_at(delay)))
@@ -67,7 +68,7 @@ pub(crate) fn to_raise(deployment: &DeploymentView) -> Option<i32> {
     let is_valid = deployment
         .progress_deadline_seconds
         .is_none_or(|seconds| seconds > PROPAGATION_SECONDS);
-    let is_too_short = deployment.min_ready_seconds < required_seconds(deployment);
+    let is_too_short = deployment.min_ready_seconds < propagation_seconds(deployment);
     (is_valid && is_too_short).then_some(deployment.min_ready_seconds)
 }
 

@@ -6,9 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Workload;
 use super::live::LivePod;
+use super::preflight::{Preflight, PreflightQuery};
 use crate::action::Action;
 use crate::policy::{Protection, Settings};
-use crate::view::hold::{HoldStatus, HoldView, HoldWait, Phase};
+use crate::view::hold::{HoldStatus, HoldView};
 use crate::view::{ObjectRef, PodView, STALL_WAIT};
 use crate::{drain, history};
 
@@ -25,8 +26,8 @@ pub struct Input<'a> {
     pub live: Option<&'a [LivePod]>,
     /// The facts outside the workload, if the previous plan requested them.
     pub outlook: Option<Outlook>,
-    /// Whether Karpenter ignores a duration in `do-not-disrupt`, if the previous plan requested its version.
-    pub is_karpenter_outdated: Option<bool>,
+    /// The results of the checks before a handover, if the previous plan requested them.
+    pub preflight: Option<&'a Preflight>,
     /// The results of the trials that the previous plan requested.
     pub trials: &'a [Trial],
     /// The API server's error, if it rejected the last attempt to start a replacement pod.
@@ -95,8 +96,8 @@ pub struct Plan {
     pub needs_live_pods: bool,
     /// The pods for which [`Input::outlook`] is required to make further progress.
     pub needs_outlook: Option<OutlookQuery>,
-    /// Whether [`Input::is_karpenter_outdated`] is required to make further progress.
-    pub needs_karpenter_version: bool,
+    /// The checks whose results, [`Input::preflight`], are required before any hold is decided.
+    pub needs_preflight: Option<PreflightQuery>,
     /// The pods for which [`Input::trials`] is required to make further progress.
     pub needs_trials: Vec<TrialQuery>,
 }
@@ -182,10 +183,6 @@ impl Plan {
         self.sequences.iter().flatten()
     }
 
-    pub(super) fn actions_mut(&mut self) -> impl Iterator<Item = &mut Action> {
-        self.sequences.iter_mut().flatten()
-    }
-
     /// Schedules the next reconcile for no later than `at`.
     pub(super) fn wake(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
@@ -217,43 +214,6 @@ impl Plan {
             .rev()
             .find_map(|action| status_update(action, hold))
             .unwrap_or(&hold.status)
-    }
-
-    /// Replaces the sequences that update the hold.
-    pub(super) fn replace(&mut self, hold: &HoldView, sequence: Vec<Action>) {
-        self.sequences.retain(|other| {
-            other
-                .iter()
-                .all(|action| status_update(action, hold).is_none())
-        });
-        self.add(sequence);
-    }
-
-    /// Records why an active hold continues, in the plan's update of the hold or in a new one.
-    pub(super) fn set_wait(&mut self, hold: &HoldView, wait: HoldWait) {
-        let mut is_updated = false;
-        for action in self.actions_mut() {
-            if let Action::UpdateHold {
-                hold: target,
-                status,
-            } = action
-                && target.uid == hold.uid
-            {
-                status.wait = Some(wait);
-                is_updated = true;
-            }
-        }
-
-        if !is_updated && hold.status.phase == Phase::Active && hold.status.wait != Some(wait) {
-            let status = HoldStatus {
-                wait: Some(wait),
-                ..hold.status.clone()
-            };
-            self.add(vec![Action::UpdateHold {
-                hold: hold.object(),
-                status,
-            }]);
-        }
     }
 
     /// Adds a sequence unless it is empty.

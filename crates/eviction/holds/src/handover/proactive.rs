@@ -199,8 +199,7 @@ fn is_failed_proactive_hold(hold: &HoldView) -> bool {
         && outcome.is_some_and(|outcome| outcome.is_failure() || outcome == Outcome::Abandoned)
 }
 
-/// Returns whether the pod outlived its drain and the node's removal was canceled. See
-/// [`super::hold_status::complete_if_not_evicted`].
+/// Returns whether the pod outlived its drain and the node's removal was canceled. See [`super::released`].
 fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
     hold.status.phase == Phase::Completed && victim.is_some()
 }

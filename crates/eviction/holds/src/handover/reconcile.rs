@@ -8,8 +8,8 @@ use std::borrow::Cow;
 
 use super::plan::{Input, Plan};
 use super::{
-    backoff, churn, deadlines, detach, do_not_disrupt, frozen, marks, method, min_ready, proactive,
-    restart, revisions, scale, unneeded, wait,
+    backoff, deadlines, do_not_disrupt, frozen, life_cycle, marks, method, min_ready, preflight,
+    proactive, released, revisions, scale,
 };
 use crate::action::Action;
 use crate::policy::{Mode, Protection};
@@ -17,28 +17,63 @@ use crate::view::PodView;
 use crate::view::hold::HoldView;
 
 /// Decides what to write for one workload.
-pub fn reconcile(original: &Input<'_>) -> Plan {
-    // The method comes first, because the deadlines depend on it.
-    let protection = current_protection(original);
+pub fn reconcile(stored: &Input<'_>) -> Plan {
+    // The consent and the method come first, because the deadlines depend on them.
+    let workload = stored
+        .workload
+        .map(|workload| workload.under(stored.protection));
+    let protection = method::choose(stored);
     let mut input = Input {
+        workload: workload.as_ref(),
         protection: protection.as_deref(),
-        ..original.clone()
+        ..stored.clone()
     };
 
-    let mut adjusted_holds = deadlines::adjusted(&input);
-    do_not_disrupt::assume_requests(&input, &mut adjusted_holds);
-    input.holds = oldest_first(&adjusted_holds);
+    let holds = current_holds(&input);
+    input.holds = oldest_first(&holds);
 
-    plan_writes(&input, original)
+    let mut plan = Plan::default();
+    if proactive::start_proactive_handovers(&input, &mut plan).is_break() {
+        return plan;
+    }
+
+    let unchanged = Input {
+        workload: input.workload,
+        ..stored.clone()
+    };
+    plan.needs_preflight = preflight::query(&unchanged);
+    if plan.needs_preflight.is_some() {
+        return plan;
+    }
+
+    // A surge of an earlier method must end first, so that no hold refers to it.
+    if !scale::end_leftover_surges(&input, &mut plan) {
+        released::reconcile(&input, &mut plan);
+        life_cycle::advance(&input, may_detach(stored), &mut plan);
+    }
+    maintain_objects(&input, &mut plan);
+
+    persist_holds(&input, stored, &mut plan);
+    set_field_manager(&input, &mut plan);
+    plan
 }
 
-/// Returns the workload's protection, with the method that applies to its open holds.
-fn current_protection<'a>(input: &Input<'a>) -> Option<Cow<'a, Protection>> {
-    let protection = input.protection?;
-    match input.workload {
-        Some(workload) => Some(method::current(workload, protection, input.open_holds())),
-        None => Some(Cow::Borrowed(protection)),
+/// Returns the holds with the method, the deadline and the requests that apply now.
+fn current_holds<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
+    let mut holds = Vec::new();
+    for (stored, victim) in input.holds.iter().copied() {
+        let mut hold = deadlines::with_current_deadline(input, stored);
+        if let Some((workload, settings)) = input.protected_workload()
+            && !hold.status.phase.is_released()
+        {
+            method::record(settings, &mut hold);
+            if do_not_disrupt::is_as_good_as_requested(workload, &hold, victim, input.now) {
+                hold.to_mut().status.last_requested_at = Some(input.now);
+            }
+        }
+        holds.push((hold, victim));
     }
+    holds
 }
 
 /// Sorts holds by their first request. Names break ties, so that the order of the cache does not affect the plan.
@@ -53,90 +88,42 @@ fn oldest_first<'a>(
     sorted
 }
 
-/// Runs the steps of a reconcile. Their order matters, because later steps read and amend the plan of earlier ones.
-///
-/// `input` has the current method and deadlines. `original` has the configured method and the stored deadlines.
-fn plan_writes(input: &Input<'_>, original: &Input<'_>) -> Plan {
-    let mut plan = Plan::default();
-
-    // If one of these steps withdraws or releases holds, or needs Karpenter's version, the other steps wait for the
-    // reconcile that observes the result.
-    if proactive::start_proactive_handovers(input, &mut plan).is_break() {
-        return plan;
-    }
-    if let Some((workload, settings)) = input.protected_workload()
-        && (unneeded::release_holds(input, workload, settings, &mut plan).is_break()
-            || churn::skip_repeated_handovers(input, workload, settings, &mut plan).is_break())
-    {
-        return plan;
-    }
-
-    advance_holds(input, may_detach(original), &mut plan);
-
-    // These steps overrule the method: a fallback discards its plan, and a stalled hold is released instead of updated.
-    if let Some((workload, settings)) = input.protected_workload() {
-        if let Some(switch) = method::fall_back(input, workload, settings, &plan) {
-            return switch;
-        }
-        wait::reconcile(input, workload, settings, &mut plan);
-        backoff::reconcile(input, workload, settings, &mut plan);
-    }
-
-    // The marks and leases of held pods depend on which holds the plan releases, and which replacements it starts.
-    marks::reconcile(input, &mut plan);
-    if let Some(workload) = input.workload {
-        do_not_disrupt::reconcile(input, workload, &mut plan);
-    }
-
-    if let Some(workload) = input.workload {
-        scale::sync_surge_copy(workload, &mut plan);
-        min_ready::restore(input, workload, &mut plan);
-        revisions::prune(input, workload, &mut plan);
-        frozen::wake_replica_sets(input, workload, &mut plan);
-    }
-
-    // These steps come last, because they complete the writes of all other steps.
-    deadlines::persist(input, original, &mut plan);
-    method::record(input, &mut plan);
-    set_field_manager(input, &mut plan);
-    plan
-}
-
 /// Returns whether the configured method can detach more pods. Pods that are already detached are still handed over
 /// after a switch to another method.
-fn may_detach(original: &Input<'_>) -> bool {
-    let Some(Protection { settings, .. }) = original.protection else {
+fn may_detach(stored: &Input<'_>) -> bool {
+    let Some(Protection { settings, .. }) = stored.protection else {
         return false;
     };
     settings.is_auto || settings.mode == Mode::Detach
 }
 
-/// Passes the holds to the current method, which starts, continues or ends their handovers. A surge that is left over
-/// from a Scale handover can postpone this to a later reconcile.
-fn advance_holds(input: &Input<'_>, may_detach: bool, plan: &mut Plan) {
-    if let Some((workload, settings)) = input.protected_workload()
-        && settings.mode == Mode::Scale
-    {
-        scale::reconcile(input, workload, settings, plan);
-        return;
+/// Plans the writes to pods, ReplicaSets and the workload that follow from the state of the holds after `plan`.
+fn maintain_objects(input: &Input<'_>, plan: &mut Plan) {
+    marks::reconcile(input, plan);
+    if let Some((workload, settings)) = input.protected_workload() {
+        backoff::reconcile(input, workload, settings, plan);
     }
-
-    // Clean up any leftover surge first, so that the holds no longer refer to it.
-    let must_finish_first = scale::end_leftover_surges(input, plan);
-    if must_finish_first {
-        return;
+    if let Some(workload) = input.workload {
+        do_not_disrupt::reconcile(input, workload, plan);
+        scale::sync_surge_copy(workload, plan);
+        min_ready::restore(input, workload, plan);
+        revisions::prune(input, workload, plan);
+        frozen::wake_replica_sets(input, workload, plan);
     }
+}
 
-    match input.protected_workload() {
-        Some((workload, settings)) if settings.mode == Mode::Detach => {
-            let (open, others): (Vec<_>, Vec<_>) = input.holds.iter().partition(|(hold, _)| {
-                !hold.status.phase.is_released() && input.workload_of(hold).is_some()
-            });
-            detach::reconcile(input, workload, settings, may_detach, &open, plan);
-            // `restart` also completes released holds, and releases the open holds of a deleted workload.
-            restart::reconcile(input, &others, plan);
+/// Stores what [`current_holds`] has changed, for the open holds that the plan does not write anyway.
+fn persist_holds(input: &Input<'_>, stored: &Input<'_>, plan: &mut Plan) {
+    for hold in input.open_holds() {
+        let is_stored = stored
+            .open_holds()
+            .any(|stored| stored.uid == hold.uid && stored.status == hold.status);
+        if !is_stored && !plan.writes_hold(hold) {
+            plan.add(vec![Action::UpdateHold {
+                hold: hold.object(),
+                status: hold.status.clone(),
+            }]);
         }
-        _ => restart::reconcile(input, &input.holds, plan),
     }
 }
 
@@ -149,7 +136,7 @@ fn set_field_manager(input: &Input<'_>, plan: &mut Plan) {
         return;
     };
 
-    for action in plan.actions_mut() {
+    for action in plan.sequences.iter_mut().flatten() {
         if let Action::Surge { field_manager, .. }
         | Action::Scale { field_manager, .. }
         | Action::RestoreMinReady { field_manager, .. } = action

@@ -14,6 +14,7 @@ use super::hold_status::{event, is_drain_over, with_remark};
 use super::plan::{Input, Plan};
 use super::situation::{self, Replacement};
 use crate::action::Action;
+use crate::policy::OnFailure;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
 use crate::view::{PodView, ReplicaSetView, Strategy, WorkloadKind};
@@ -24,7 +25,7 @@ const GIVEN_UP: &str = "the hold has ended, and the replacement pod is still not
 
 /// Returns the actions that roll back Belay's restart: a status update, a template patch and an Event. Returns `None`
 /// if no restart is recorded, it was already rolled back, or the newest revision is not known to be that restart.
-pub(super) fn roll_back(
+fn roll_back(
     input: &Input<'_>,
     workload: &Workload<'_>,
     hold: &HoldView,
@@ -88,8 +89,8 @@ pub(super) fn roll_back(
     ])
 }
 
-/// Rolls back a finished handover whose replacement pod cannot start, regardless of the policy. The old ReplicaSet
-/// keeps recreating the pod that uses the capacity, quota or volume, so the rollout would never complete.
+/// Rolls back the restart of a finished handover if the policy requests that, or if its replacement pod cannot start. The
+/// old ReplicaSet keeps recreating the pod that uses the capacity, quota or volume, so the rollout would never complete.
 pub(super) fn roll_back_if_stuck(
     input: &Input<'_>,
     hold: &HoldView,
@@ -97,11 +98,23 @@ pub(super) fn roll_back_if_stuck(
     plan: &mut Plan,
 ) -> Option<Vec<Action>> {
     let workload = input.workload_of(hold)?;
-    if hold.status.phase == Phase::Completed && victim.is_none() {
+    let was_restarted = workload
+        .deployment
+        .record_of(&hold.spec.victim_uid)
+        .is_some();
+    if !was_restarted || (hold.status.phase == Phase::Completed && victim.is_none()) {
         return None;
     }
 
-    let why = why_stuck(input, workload, hold, victim, plan)?;
+    let rolls_back = input
+        .protection
+        .is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
+    let has_expired = hold.status.outcome == Some(Outcome::Expired);
+    let why = if rolls_back && has_expired && input.refused.is_none() {
+        "the policy has onFailure: RollBack"
+    } else {
+        why_stuck(input, workload, hold, victim, plan)?
+    };
     let status = with_remark(&hold.status, &format!("rolling back the restart: {why}"));
     roll_back(input, workload, hold, status, why)
 }

@@ -31,4 +31,4 @@ pub use capacity::is_released_by_surge;
 pub(super) use ending::{end_leftover_surges, sync_surge_copy};
 pub use leftover::leftover;
 pub(super) use scale_target::{replicas_without_surge, surge_replicas};
-pub(super) use step::reconcile;
+pub(super) use step::Scale;

@@ -24,16 +24,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
+use super::{default_policy, startup};
 use crate::drain::is_unrequested;
 use crate::evictors::KARPENTER;
 use crate::node_removal::{self, NodeRemoval};
-use crate::policy::{self, BudgetEffect, Settings, Unsupported};
+use crate::policy::{self, BudgetEffect, Consent, Protection, Settings, Unsupported};
 use crate::view::hold::{HoldSpec, HoldView};
 use crate::view::{
-    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup,
-    Strategy, WorkloadKind,
+    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Strategy,
+    WorkloadKind,
 };
 
 /// A Deployment and its related objects.
@@ -57,6 +58,10 @@ pub struct Workload<'a> {
     pub budget: BudgetEffect,
     /// When the latest of its cached holds failed.
     pub last_failure_at: Option<Timestamp>,
+    /// False only if every node that could run its pods is known to be cordoned.
+    pub has_schedulable_node: bool,
+    /// Who requested its handovers. [`Self::under`] sets this.
+    pub consent: Consent,
 }
 
 /// The state of a workload relative to one held pod.
@@ -109,6 +114,24 @@ pub enum Replacement<'a> {
 }
 
 impl<'a> Workload<'a> {
+    /// Returns the workload with the consent that its protection has.
+    #[must_use]
+    pub fn under(&self, protection: Option<&Protection>) -> Self {
+        Self {
+            consent: protection.map_or(self.consent, |it| it.settings.consent),
+            ..self.clone()
+        }
+    }
+
+    /// Returns for how long a pod must be ready before it replaces another one.
+    pub fn min_ready_seconds(&self) -> i32 {
+        let seconds = self.deployment.min_ready_seconds;
+        match self.consent {
+            Consent::Owner | Consent::Group => seconds,
+            Consent::Default => seconds.min(default_policy::MAX_MIN_READY_SECONDS),
+        }
+    }
+
     /// Returns the newest ReplicaSet, which has the same revision as the Deployment. The Deployment controller writes
     /// that revision before it reports the generation as observed (`pkg/controller/deployment/sync.go`,
     /// `getNewReplicaSet`).
@@ -194,8 +217,8 @@ impl<'a> Workload<'a> {
         )
     }
 
-    /// Returns the grace period that a notice period reserves for the workload's pods on `node`. It is shorter if they are
-    /// its last pods. A pod that became ready after `noticed_at` is ignored, so that a replacement moves no deadline.
+    /// Returns the grace period that a notice period reserves for the workload's pods on `node`. An owner's consent
+    /// shortens it for the last pods. A pod that became ready after `noticed_at` is ignored, so that a replacement moves no deadline.
     pub fn grace_before_notice_ends(&self, node: &str, noticed_at: Timestamp) -> Option<i64> {
         let seconds = self.deployment.template.grace_period_seconds?;
 
@@ -203,7 +226,7 @@ impl<'a> Workload<'a> {
             let other_node = pod.node.as_deref().filter(|other| *other != node);
             self.is_stable_node(other_node) && pod.ready_since.is_some_and(|at| at < noticed_at)
         });
-        if has_pod_elsewhere {
+        if has_pod_elsewhere || default_policy::must_do_no_harm(self) {
             Some(seconds)
         } else {
             Some(seconds.min(node_removal::LAST_POD_GRACE_SECONDS))
@@ -221,9 +244,16 @@ impl<'a> Workload<'a> {
         node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
     }
 
-    pub(super) fn is_drained_by_karpenter(&self, hold: &HoldView) -> bool {
-        self.node_removals
-            .get(&*hold.spec.victim_node)
+    /// Returns the earliest limit of a hold other than its timeout.
+    pub fn latest_release(&self, hold: &HoldSpec) -> Option<Timestamp> {
+        node_removal::earlier(
+            self.final_deadline(hold),
+            default_policy::deadline(self, hold),
+        )
+    }
+
+    pub(super) fn is_drained_by_karpenter(&self, pod: &PodView) -> bool {
+        self.removal_of(pod)
             .is_some_and(|removal| removal.tainted_by == Some(&KARPENTER))
     }
 
@@ -237,7 +267,7 @@ impl<'a> Workload<'a> {
     ) -> bool {
         let is_early = is_unrequested(hold) && self.final_deadline(&hold.spec).is_some();
         pod.active_other_end(now).is_some()
-            && (self.is_drained_by_karpenter(hold) || is_early)
+            && (self.is_drained_by_karpenter(pod) || is_early)
             && !pod.is_drained()
     }
 
@@ -247,7 +277,7 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns the removal signal of the pod's node, which can be soft.
-    pub(super) fn removal_of(&self, pod: &PodView) -> Option<&NodeRemoval> {
+    pub(crate) fn removal_of(&self, pod: &PodView) -> Option<&NodeRemoval> {
         self.node_removals.get(pod.node.as_deref()?).copied()
     }
 
@@ -264,21 +294,18 @@ impl<'a> Workload<'a> {
             .copied()
     }
 
+    /// Returns whether the ReplicaSet controls fewer pods than its replica count.
+    pub(super) fn lacks_pods(&self, set: &ReplicaSetView) -> bool {
+        let pods = self
+            .active_pods()
+            .filter(|pod| pod.replica_set.as_ref() == Some(&set.uid) && !pod.is_detached());
+        pods.count() < usize::try_from(set.replicas).unwrap_or(0)
+    }
+
     /// Returns whether the pod's ReplicaSet can have requested its deletion, which the cache may not show yet.
     pub(super) fn may_be_scaled_down(&self, pod: &PodView) -> bool {
         self.replica_set_of(pod)
             .is_some_and(|set| set.may_delete_pods)
-    }
-
-    /// Returns how long a new pod can take to start, judging by the held pod, or `None` if that is unknown.
-    pub(super) fn startup_allowance(&self, victim: &PodView) -> Option<SignedDuration> {
-        let Startup::Took(seconds) = victim.startup else {
-            return None;
-        };
-        let seconds = seconds
-            .saturating_mul(2)
-            .max(self.deployment.template.declared_startup_seconds);
-        Some(SignedDuration::from_secs(seconds.into()).max(STALL_WAIT))
     }
 
     /// Returns whether a rollout has started and does not progress.
@@ -314,9 +341,8 @@ impl<'a> Workload<'a> {
             .startup
             .underway()
             .map_or(pod.created_at, |starting| starting.since);
-        let exceeds_allowance = self
-            .startup_allowance(victim)
-            .is_some_and(|allowance| now.duration_since(unchanged_since) >= allowance);
+        let allowance = startup::expected(self, victim, now).max(STALL_WAIT);
+        let exceeds_allowance = now.duration_since(unchanged_since) >= allowance;
 
         pod.problem.is_some() || exceeds_progress_deadline || exceeds_allowance
     }
@@ -332,7 +358,7 @@ impl<'a> Workload<'a> {
 /// Computes the workload's state relative to the held pod.
 pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Situation<'a> {
     let deployment = workload.deployment;
-    let min_ready = deployment.min_ready_seconds;
+    let min_ready = workload.min_ready_seconds();
     let other_newest_pods: Vec<&'a PodView> = workload
         .newest_pods()
         .filter(|pod| pod.uid != victim.uid)

@@ -49,12 +49,12 @@ pub(crate) fn has_standby(workload: &Workload<'_>, now: Timestamp) -> bool {
 
 /// Returns twice the startup of `ready_pod`, or what the probes declare if that startup is unknown.
 fn allowance(workload: &Workload<'_>, ready_pod: Option<&PodView>) -> SignedDuration {
+    let declared = workload.deployment.template.declared_startup_seconds;
+    let declared = SignedDuration::from_secs(declared.into());
+
     match ready_pod.and_then(|pod| observed(workload, pod)) {
         Some(startup) if startup <= LONGEST_STARTUP => startup * 2,
-        Some(_) => SignedDuration::ZERO,
-        None => {
-            SignedDuration::from_secs(workload.deployment.template.declared_startup_seconds.into())
-        }
+        _ => declared,
     }
 }
 

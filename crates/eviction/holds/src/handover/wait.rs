@@ -1,4 +1,4 @@
-//! Decides why a handover's hold continues, and releases a hold that has no reason. This applies to every method.
+//! Decides why a handover's hold continues before its deadline. A hold without a reason is released.
 //!
 //! [`reason`] is the only rule. The controller, the webhook and the forecast collect the [`Evidence`] for it.
 
@@ -8,18 +8,18 @@ mod tests;
 use jiff::{SignedDuration, Timestamp};
 
 use super::awaited::Awaited;
+use super::life_cycle::OpenHold;
 use super::plan::{Input, Outlook, Plan};
 use super::progress::{Handover, later};
 pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
-use super::{deadlines, frozen, hold_status, last_pod, outlook, step};
-use crate::drain::is_unrequested;
+use super::{deadlines, frozen, last_pod, outlook, step};
 use crate::node_removal::NodeRemoval;
-use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Mode, OnBlocked, Settings, Unsupported};
+use crate::policy::{Mode, OnBlocked, Settings, Unsupported};
 use crate::view::PodView;
 pub use crate::view::STALL_WAIT;
 pub use crate::view::hold::WaitReason;
-use crate::view::hold::{HoldStatus, HoldView, HoldWait, Outcome};
+use crate::view::hold::{HoldView, HoldWait};
 
 /// How long the webhook leaves the release of a stalled hold to the controller, which also undoes the handover's
 /// writes. It covers a change of the leader.
@@ -55,8 +55,6 @@ pub struct Evidence {
     pub expects_capacity: bool,
     /// The replacement's anti-affinity to the workload's pods excludes every node, and no autoscaler adds another one.
     pub is_excluded_by_own_pods: bool,
-    /// The policy's `readinessDeadlineSeconds`. A value above the default asks for a long wait.
-    pub deadline_seconds: u32,
 }
 
 impl Evidence {
@@ -73,9 +71,7 @@ impl Evidence {
 
 /// Returns why a hold continues, or `None` if it must be released.
 pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
-    // Unless the policy waits, a rejection releases even the last pod, because its eviction can free the quota.
-    let can_help = !evidence.is_rejected;
-    if can_help && evidence.makes_progress {
+    if evidence.makes_progress && !evidence.is_rejected {
         return Some(WaitReason::Progress);
     }
     if evidence.policy_waits {
@@ -83,25 +79,21 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     }
 
     // Check `blocks_itself` after progress, because another pod of the workload can still take over from the held pod.
-    if !can_help || evidence.blocks_itself() {
+    if evidence.blocks_itself() {
         return None;
     }
     if evidence.budget_denies {
         return Some(WaitReason::Budget);
     }
-    if evidence.is_last_pod && evidence.is_replica_set_frozen {
-        return Some(WaitReason::LastPod);
-    }
-    if evidence.must_progress {
+
+    // A rejection releases even the last pod, because its eviction can free the quota.
+    if !evidence.is_last_pod || evidence.is_rejected {
         return None;
     }
-
-    let can_start = !evidence.is_unschedulable
-        || evidence.expects_capacity
-        || evidence.has_autoscaler
-        || evidence.deadline_seconds > DEFAULT_READINESS_DEADLINE_SECONDS;
-    let protects_last_pod = evidence.is_last_pod && can_start && !evidence.harms_neighbor();
-    protects_last_pod.then_some(WaitReason::LastPod)
+    let can_start =
+        !evidence.is_unschedulable || evidence.expects_capacity || evidence.has_autoscaler;
+    let is_kept = !evidence.must_progress && can_start && !evidence.harms_neighbor();
+    (is_kept || evidence.is_replica_set_frozen).then_some(WaitReason::LastPod)
 }
 
 /// Returns whether the workload has no other available pod that is not released.
@@ -114,7 +106,7 @@ fn is_last_pod(
     let mut others = workload
         .active_pods()
         .filter(|pod| pod.uid != victim.uid && !is_released(pod));
-    !others.any(|pod| pod.is_available(workload.deployment.min_ready_seconds, now))
+    !others.any(|pod| pod.is_available(workload.min_ready_seconds(), now))
 }
 
 impl Handover<'_> {
@@ -138,7 +130,6 @@ impl Handover<'_> {
             is_unschedulable: self.is_replacement_unschedulable(),
             expects_capacity: outlook.is_node_being_added || outlook.is_node_returning,
             is_excluded_by_own_pods: outlook.is_excluded_by_own_pods,
-            deadline_seconds: self.settings.readiness_deadline_seconds,
         }
     }
 
@@ -195,75 +186,66 @@ pub fn is_overdue(
     reason(&evidence).is_none()
 }
 
-/// Records in the plan why each hold that delays an eviction continues, or replaces its update with its release.
-pub(super) fn reconcile(
+/// Whether a hold has a reason to continue.
+pub(super) enum Wait {
+    Continue(HoldWait),
+    /// The hold fails with this message.
+    Release(String),
+}
+
+/// Decides whether a hold that delays an eviction continues. If that depends on an unknown outlook, requests it, and keeps
+/// the stored reason.
+pub(super) fn decide(
     input: &Input<'_>,
     workload: &Workload<'_>,
     settings: &Settings,
+    open: &OpenHold<'_>,
+    outlook: Option<Outlook>,
     plan: &mut Plan,
-) {
+) -> Wait {
+    let OpenHold { hold, victim, .. } = *open;
     let now = input.now;
-    let mut outlook = input.outlook;
 
-    for (hold, victim) in input.holds.iter().copied() {
-        let Some(victim) = victim.filter(|victim| victim.is_active()) else {
-            continue;
-        };
-        let status = plan.status_of(hold);
-        // A hold without an eviction request delays no drain.
-        if status.phase.is_released() || is_unrequested(hold) || now >= hold.spec.deadline {
-            continue;
-        }
+    let since = match hold.status.wait {
+        Some(wait) if open.status.reason == hold.status.reason => wait.since,
+        _ => now,
+    };
+    let handover = Handover {
+        workload,
+        settings,
+        victim,
+        awaited: open.awaited.clone(),
+        requested_at: hold.spec.requested_at,
+        step_since: deadlines::turn_started_at(input, hold).map_or(since, |at| since.max(at)),
+        is_last_pod: is_last_pod(workload, victim, |pod| is_released(input, plan, pod), now),
+    };
+    let rejection = rejection(&handover, open, now, plan);
+    let evidence_with = |outlook: Outlook| Evidence {
+        is_rejected: rejection.is_some(),
+        ..handover.evidence(outlook, now)
+    };
 
-        let since = match hold.status.wait {
-            Some(wait) if status.reason == hold.status.reason => wait.since,
-            _ => now,
-        };
-        let turn_started_at = deadlines::turn_started_at(input, hold);
-        let handover = Handover {
-            workload,
-            settings,
-            victim,
-            awaited: step::awaited(workload, victim, settings.mode, true, now),
-            requested_at: hold.spec.requested_at,
-            step_since: turn_started_at.map_or(since, |at| since.max(at)),
-            is_last_pod: is_last_pod(workload, victim, |pod| is_released(input, plan, pod), now),
-        };
-        let waiting = WaitingHold {
-            input,
-            hold,
-            status: status.clone(),
-            handover,
-        };
-
-        match waiting.decide(outlook, plan) {
-            WaitDecision::Continue(reason) => {
-                waiting.wake_when_evidence_changes(outlook, plan);
-                plan.set_wait(hold, HoldWait { reason, since });
-                last_pod::report_stall(&waiting.handover, hold, reason, plan, now);
-            }
-            WaitDecision::Release(message) => {
-                waiting.release(message, plan);
-                // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
-                outlook = None;
-            }
-        }
+    // An outlook is expensive, so it is read only if the worst one would end the hold.
+    let needs_outlook = reason(&evidence_with(worst_outlook())).is_none();
+    if needs_outlook {
+        outlook::request(input, workload, hold, victim, plan);
     }
-}
+    let evidence = evidence_with(outlook.unwrap_or_else(worst_outlook));
+    let reason = match reason(&evidence) {
+        Some(reason) => reason,
+        None if outlook.is_none() => hold
+            .status
+            .wait
+            .map_or(WaitReason::Progress, |it| it.reason),
+        None => {
+            let stall = || open.status.ending_message(describe_stall(evidence));
+            return Wait::Release(rejection.unwrap_or_else(stall));
+        }
+    };
 
-/// An open hold that delays an eviction.
-struct WaitingHold<'a> {
-    input: &'a Input<'a>,
-    hold: &'a HoldView,
-    /// The status that the hold has after the plan so far.
-    status: HoldStatus,
-    handover: Handover<'a>,
-}
-
-enum WaitDecision {
-    Continue(WaitReason),
-    /// The hold fails with this message.
-    Release(String),
+    wake_when_evidence_changes(&handover, outlook, now, plan);
+    last_pod::report_stall(&handover, hold, reason, plan, now);
+    Wait::Continue(HoldWait { reason, since })
 }
 
 /// Returns the outlook that gives a hold the fewest reasons to continue.
@@ -274,89 +256,47 @@ fn worst_outlook() -> Outlook {
     }
 }
 
-impl WaitingHold<'_> {
-    /// Decides whether the hold continues. If that depends on an unknown outlook, requests it, and keeps the stored
-    /// reason.
-    fn decide(&self, outlook: Option<Outlook>, plan: &mut Plan) -> WaitDecision {
-        let Handover {
-            workload, victim, ..
-        } = self.handover;
-        let rejection = self.rejection(plan);
-        let evidence_with = |outlook: Outlook| Evidence {
-            is_rejected: rejection.is_some(),
-            ..self.handover.evidence(outlook, self.input.now)
-        };
-
-        // An outlook is expensive, so it is read only if the worst one would end the hold.
-        let needs_outlook =
-            rejection.is_none() && reason(&evidence_with(worst_outlook())).is_none();
-        if needs_outlook {
-            outlook::request(self.input, workload, self.hold, victim, plan);
-            if outlook.is_none() {
-                let stored = self.hold.status.wait.map(|wait| wait.reason);
-                return WaitDecision::Continue(stored.unwrap_or(WaitReason::Progress));
-            }
-        }
-
-        let evidence = evidence_with(outlook.unwrap_or_else(worst_outlook));
-        if let Some(reason) = reason(&evidence) {
-            return WaitDecision::Continue(reason);
-        }
-        let message =
-            rejection.unwrap_or_else(|| self.status.ending_message(describe_stall(evidence)));
-        WaitDecision::Release(message)
+/// Returns why no replacement can be created, if that has lasted long enough.
+fn rejection(
+    handover: &Handover<'_>,
+    open: &OpenHold<'_>,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> Option<String> {
+    // Belay's own restart may only be slower than a short `progressDeadlineSeconds`.
+    let workload = handover.workload;
+    if workload.supported(handover.settings) == Err(Unsupported::RolloutFailed)
+        && workload.deployment.record_for(open.hold).is_none()
+    {
+        return Some(Unsupported::RolloutFailed.advice());
     }
 
-    /// Returns why no replacement can be created, if that has lasted long enough.
-    fn rejection(&self, plan: &mut Plan) -> Option<String> {
-        let Handover {
-            workload, settings, ..
-        } = self.handover;
-        // Belay's own restart may only be slower than a short `progressDeadlineSeconds`.
-        if workload.supported(settings) == Err(Unsupported::RolloutFailed)
-            && workload.deployment.record_for(self.hold).is_none()
-        {
-            return Some(Unsupported::RolloutFailed.advice());
-        }
-
-        let rejected_at = self.status.write_rejected_at?;
-        let until = later(rejected_at, REJECTED_WAIT);
-        if self.input.now < until {
-            plan.wake(until);
-            return None;
-        }
-        Some(
-            self.status
-                .ending_message("no replacement pod can be created"),
-        )
+    let until = later(open.status.write_rejected_at?, REJECTED_WAIT);
+    if now < until {
+        plan.wake(until);
+        return None;
     }
+    Some(
+        open.status
+            .ending_message("no replacement pod can be created"),
+    )
+}
 
-    /// Schedules a reconcile for when the evidence of progress ends, or an unschedulable neighbor counts as stranded.
-    fn wake_when_evidence_changes(&self, outlook: Option<Outlook>, plan: &mut Plan) {
-        let now = self.input.now;
-        let mut wake = |at: Timestamp| {
-            if at > now {
-                plan.wake(at.min(self.hold.spec.deadline));
-            }
-        };
+/// Schedules a reconcile for when the evidence of progress ends, or an unschedulable neighbor counts as stranded.
+fn wake_when_evidence_changes(
+    handover: &Handover<'_>,
+    outlook: Option<Outlook>,
+    now: Timestamp,
+    plan: &mut Plan,
+) {
+    let outlooks = [worst_outlook()].into_iter().chain(outlook);
+    let progress_ends = outlooks.map(|outlook| handover.progresses_until(outlook, now));
+    let stranded_since = outlook.and_then(|outlook| outlook.stranded_since);
 
-        wake(self.handover.progresses_until(worst_outlook(), now));
-        if let Some(outlook) = outlook {
-            wake(self.handover.progresses_until(outlook, now));
-            if let Some(since) = outlook.stranded_since {
-                wake(later(since, STALL_WAIT));
-            }
+    for at in progress_ends.chain(stranded_since.map(|since| later(since, STALL_WAIT))) {
+        if at > now {
+            plan.wake(at);
         }
-    }
-
-    /// Replaces the plan's update of the hold with its release.
-    fn release(self, message: String, plan: &mut Plan) {
-        let updated = HoldView {
-            status: self.status,
-            ..self.hold.clone()
-        };
-        let release = hold_status::release(&updated, Outcome::Failed, message, self.input.now);
-        plan.replace(&updated, release);
     }
 }
 

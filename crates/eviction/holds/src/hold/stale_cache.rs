@@ -111,8 +111,13 @@ pub fn assume_ready(
     now: Timestamp,
 ) -> Option<PodView> {
     let pod = facts.victim.filter(|pod| pod.is_active())?;
-    let is_protected = supported_protection(facts, now)
-        .is_some_and(|protection| !protection.settings.ignores_evictor(request.evictor));
+    let is_protected = supported_protection(facts, now).is_some_and(|protection| {
+        let settings = &protection.settings;
+        let removal = facts.workload.and_then(|workload| workload.removal_of(pod));
+        let gives_up = settings.is_default_policy()
+            && default_policy::client_without_retries(settings, request.evictor, removal).is_some();
+        !gives_up && !policy::evictor_matches(&settings.ignore_evictors, request.evictor)
+    });
     if !is_protected && !is_policy_unseen {
         return None;
     }

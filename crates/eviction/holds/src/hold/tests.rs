@@ -168,6 +168,7 @@ fn deadline_is_capped_by_node_notice_period() {
         let node = NodeRemoval {
             grace_deadline: None,
             node_created_at: Timestamp::UNIX_EPOCH,
+            traits: <_>::default(),
             by: "AWS".into(),
             since,
             soft: false,
@@ -198,9 +199,11 @@ fn deadline_is_capped_by_node_notice_period() {
         "not shortened without a notice period"
     );
     let late = on_spot(after(-90), Some(90));
+    assert_eq!(late.answer, Answer::Allow(Allowed::DeadlinePassed));
     assert_eq!(
-        (late.answer, late.record),
-        (Answer::Allow(Allowed::DeadlinePassed), None)
+        late.record.map(|spec| spec.deadline),
+        Some(after(0)),
+        "the hold records that there was no time"
     );
 }
 

@@ -5,7 +5,7 @@
 //! # Events
 //!
 //! - `EvictedWithoutHandover` (Warning, Evict, workload): A protected pod that was ready left its node without its
-//!   handover. The handover failed, the node was about to terminate, or the webhook did not respond.
+//!   handover. The handover failed or could not succeed, the client does not retry, or the webhook did not respond.
 
 #[cfg(test)]
 mod tests;
@@ -17,12 +17,16 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Facts, Request, Rules, decide};
 use crate::action::{Event, Reference};
 use crate::answer::{Allowed, Answer};
+use crate::node_removal::NodeRemoval;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
 use belay_kube_rules::Moment;
 
 /// The metric's label for an eviction that the webhook should have denied.
 pub const BYPASSED: &str = "Bypassed";
+
+/// The metric's label for an eviction that the default policy allowed, because a hold could not succeed.
+pub const SKIPPED: &str = "Skipped";
 
 /// How long the caches of holds and nodes get to catch up with the cache of pods.
 const SETTLE: SignedDuration = SignedDuration::from_secs(2);
@@ -40,8 +44,8 @@ pub struct PodRemoval {
     pub is_eviction: bool,
     /// The pod's node is cordoned or being removed.
     pub is_node_drained: bool,
-    /// Until when the pod could be held, if its node terminates without waiting for it.
-    pub node_deadline: Option<Timestamp>,
+    /// The signals of the pod's node. The workload no longer has them once the pod is gone.
+    pub node_removal: Option<NodeRemoval>,
 }
 
 /// The result of [`check`].
@@ -52,7 +56,7 @@ pub enum Verdict {
     /// The pod was handed over, Belay promised no handover, or Belay cannot tell whether it did.
     NotReported,
     Unprotected {
-        /// The outcome of the failed handover, or [`BYPASSED`].
+        /// The outcome of the failed handover, [`SKIPPED`] or [`BYPASSED`].
         outcome: &'static str,
         event: Box<Event>,
     },
@@ -125,25 +129,23 @@ fn cause_of_removal(
         }
     }
 
-    let should_have_been_held = removal.is_eviction
-        && !may_be_exempt(removal, facts, rules)
-        && !is_optional(removal, facts)
-        && (hold.is_some() || needed_hold(removal, facts, rules));
-    should_have_been_held.then(|| cause_of_allowed_eviction(removal))
-}
+    if !removal.is_eviction || may_be_exempt(removal, facts, rules) || is_optional(removal, facts) {
+        return None;
+    }
 
-/// Returns the metric's label and the cause for an eviction that no failed handover explains.
-fn cause_of_allowed_eviction(removal: &PodRemoval) -> (&'static str, String) {
-    let was_node_terminating = removal
-        .node_deadline
-        .is_some_and(|deadline| deadline <= removal.at);
-    if was_node_terminating {
-        let cause = "the node terminates too soon to hold the pod; compare the pod's terminationGracePeriodSeconds with \
-                     the node's notice period or terminationGracePeriod";
-        (Outcome::Expired.as_str(), cause.to_owned())
-    } else {
-        let cause = "Belay's webhook did not deny the eviction; check the webhook pods, and run `belay probe`";
-        (BYPASSED, cause.to_owned())
+    let bypassed =
+        "Belay's webhook did not deny the eviction; check the webhook pods, and run `belay probe`";
+    let too_late = "the node terminates too soon to hold the pod; compare the pod's terminationGracePeriodSeconds with \
+                    the node's notice period or terminationGracePeriod";
+    match replay(removal, facts, rules) {
+        Answer::Allow(Allowed::DeadlinePassed) => {
+            Some((Outcome::Expired.as_str(), too_late.to_owned()))
+        }
+        Answer::Allow(skipped @ (Allowed::IgnoredCordon(_) | Allowed::NoRoom(_))) => {
+            Some((SKIPPED, skipped.why_unprotected()?))
+        }
+        Answer::Allow(_) if hold.is_none() => None,
+        Answer::Allow(_) | Answer::Hold(_) => Some((BYPASSED, bypassed.to_owned())),
     }
 }
 
@@ -170,18 +172,28 @@ fn is_optional(removal: &PodRemoval, facts: &Facts<'_>) -> bool {
     protection.settings.is_default_policy() && (!removal.is_node_drained || had_other_pod)
 }
 
-/// Returns whether the webhook would have held a pod that has no hold, if there had been time.
-fn needed_hold(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> bool {
+/// Returns the webhook's response to a first request for the pod's eviction.
+fn replay(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> Answer {
     let request = Request {
         namespace: &removal.pod.namespace,
         name: &removal.pod.name,
         uid: None,
-        dry_run: true,
+        dry_run: false,
         evictor: "",
         grace_period_seconds: None,
     };
+    let mut workload = facts.workload.cloned();
+    if let Some(workload) = &mut workload {
+        let signals = removal
+            .pod
+            .node
+            .as_deref()
+            .zip(removal.node_removal.as_ref());
+        workload.node_removals.extend(signals);
+    }
     let facts = Facts {
         victim: Some(&removal.pod),
+        workload: workload.as_ref(),
         hold: None,
         ..facts.clone()
     };
@@ -190,8 +202,5 @@ fn needed_hold(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> bool {
         uptime: Duration::ZERO,
     };
 
-    matches!(
-        decide(&request, rules, &facts, None, then).answer,
-        Answer::Hold(_) | Answer::Allow(Allowed::DeadlinePassed)
-    )
+    decide(&request, rules, &facts, None, then).answer
 }

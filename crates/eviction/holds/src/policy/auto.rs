@@ -1,6 +1,6 @@
 //! Chooses the method of `handover: Auto` from the workload's spec.
 //!
-//! [`crate::handover::method`] can change the choice during a hold.
+//! [`crate::handover::method`] confirms the choice with a dry run, and keeps it during a hold.
 
 use super::settings::{AutoReason, Settings};
 use super::support::supported;
@@ -38,12 +38,7 @@ pub(super) fn choose(
         Err(why) if !is_surged || why.ends_holds() => {
             (AutoReason::Unsupported(why), &[Mode::Detach, Mode::Scale])
         }
-        Ok(()) if !is_surged => {
-            let reason = deployment
-                .manager
-                .map_or(AutoReason::Preferred, AutoReason::Managed);
-            (reason, &[Mode::Detach])
-        }
+        Ok(()) if !is_surged => (AutoReason::Preferred, &[Mode::Detach]),
         _ => return usual,
     };
 

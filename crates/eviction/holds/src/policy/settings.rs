@@ -5,13 +5,9 @@
 //! - `Specified`: The policy or the annotation specifies the method.
 //! - `Preferred`: `Auto` uses Detach, its first choice.
 //! - `ReplicaCount`: Detach is disabled or cannot work, so `Auto` uses Restart for one replica, and Scale for more.
-//! - `ManagedWorkload`: A GitOps tool or an operator manages the Deployment, and could revert changes to it.
-//! - `GracePeriod`: The eviction shortens the pod's grace period, which only Detach can apply.
-//! - `WriteRejected`: The API server rejected the write of the method that `Auto` chose first.
-//! - `Reverted`: Another client reverted the write of the method that `Auto` chose first.
+//! - `WriteRejected`: The API server rejected the dry run of the method that `Auto` prefers.
 
 use super::unsupported::Unsupported;
-use crate::evictors::{self, RetryLimit};
 use crate::view::TemplateView;
 use crate::view::hold::Mode;
 
@@ -66,6 +62,8 @@ pub struct Settings {
     pub field_manager: Option<String>,
     /// `ignoreEvictors`: users whose evictions are never held for a handover. A trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
+    /// `nonRetryingManagers`: the field managers whose cordon shows a client that gives up at the first denial.
+    pub non_retrying_managers: Vec<String>,
     /// The methods that the Helm values disable. No policy can override this.
     pub disabled: Vec<Mode>,
     /// `preStopSeconds`, if the user has set it. See [`Self::sleep_seconds`].
@@ -87,6 +85,7 @@ impl Default for Settings {
             on_blocked: OnBlocked::Release,
             field_manager: None,
             ignore_evictors: Vec::new(),
+            non_retrying_managers: Vec::new(),
             disabled: Vec::new(),
             pre_stop_seconds: None,
             consent: Consent::Owner,
@@ -129,15 +128,7 @@ impl Settings {
         template.handed_over_by(self.mode)
     }
 
-    /// Returns whether the policy allows the evictions of this user. The default policy holds none for a client that does
-    /// not retry, because one denial can end its drain.
-    pub fn ignores_evictor(&self, user: &str) -> bool {
-        let tries_once =
-            evictors::recognize(user).is_some_and(|evictor| evictor.limit == RetryLimit::Once);
-        evictor_matches(&self.ignore_evictors, user) || (self.is_default_policy() && tries_once)
-    }
-
-    /// Returns whether a second method follows a rejected or reverted write. The default policy does not write to a
+    /// Returns whether a second method follows a rejected dry run. The default policy does not write to a
     /// Deployment instead of its pod.
     pub fn may_fall_back(&self) -> bool {
         self.is_auto && !self.is_default_policy()
@@ -160,14 +151,8 @@ pub enum AutoReason {
     Preferred,
     /// That method cannot hand the workload over.
     Unsupported(Unsupported),
-    /// This tool manages the workload, and may revert changes to it.
-    Managed(&'static str),
-    /// The eviction shortens the pod's grace period, which a rollout or a scale-down would not do.
-    GracePeriod,
-    /// The API server rejected the write of the first method.
+    /// The API server rejected the dry run of the first method.
     WriteRejected,
-    /// Another client reverted the write of the first method.
-    Reverted,
 }
 
 impl AutoReason {
@@ -176,10 +161,7 @@ impl AutoReason {
         match self {
             Self::Preferred => "Preferred",
             Self::Unsupported(unsupported) => unsupported.reason(),
-            Self::Managed(_) => "ManagedWorkload",
-            Self::GracePeriod => "GracePeriod",
             Self::WriteRejected => "WriteRejected",
-            Self::Reverted => "Reverted",
         }
     }
 
@@ -193,10 +175,7 @@ impl AutoReason {
                     unsupported.reason()
                 )
             }
-            Self::Managed(manager) => format!("{manager} manages the Deployment"),
-            Self::GracePeriod => "the eviction shortens the pod's grace period".to_owned(),
             Self::WriteRejected => "the API server rejected the first method's write".to_owned(),
-            Self::Reverted => "another client reverted the first method's write".to_owned(),
         }
     }
 }

@@ -514,8 +514,7 @@ fn auto_detaches_unless_that_is_disabled_or_cannot_work() {
             max_unavailable: IntOrPercent::Int(1),
         };
     };
-    let managed: Change = |workload| workload.manager = Some("Flux");
-    let table: [(Change, &[Mode], Mode, &str); 13] = [
+    let table: [(Change, &[Mode], Mode, &str); 11] = [
         (|_| {}, &[], Detach, "Preferred"),
         (|_| {}, &[Detach], Restart, "ReplicaCount"),
         (|workload| workload.paused = true, &[], Detach, "Paused"),
@@ -535,16 +534,14 @@ fn auto_detaches_unless_that_is_disabled_or_cannot_work() {
             Detach,
             "ScaleDisabled",
         ),
-        (managed, &[], Detach, "ManagedWorkload"),
-        (managed, &[Detach], Restart, "ReplicaCount"),
         (
-            |workload| (workload.manager, workload.strategy) = (Some("Flux"), Strategy::Recreate),
+            |workload| workload.strategy = Strategy::Recreate,
             &[],
             Restart,
             "ReplicaCount",
         ),
         (
-            |workload| (workload.manager, workload.kind) = (Some("Flux"), WorkloadKind::Rollout),
+            |workload| workload.kind = WorkloadKind::Rollout,
             &[],
             Scale,
             "ReplicaCount",

@@ -76,6 +76,7 @@ impl Unsupported {
         matches!(
             self,
             Self::ZeroReplicas
+                | Self::Recreate
                 | Self::RestartDisabled
                 | Self::ScaleDisabled
                 | Self::DetachDisabled

@@ -1,6 +1,6 @@
 //! Simulates the API server: objects, resource versions, and cached views of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::LazyLock;
 
@@ -9,11 +9,11 @@ use jiff::Timestamp;
 use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::Record;
-use crate::policy::BudgetEffect;
+use crate::policy::{BudgetEffect, Consent};
 use crate::testing::{cordoned_long_ago, deployment};
 use crate::view::cost::{CostOwner, CostPod, Readiness};
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
+use crate::view::hold::{HoldSpec, HoldStatus, HoldView, hold_name};
 use crate::view::{
     AutoscalerView, DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView,
     ScaleDownMark, Strategy,
@@ -102,6 +102,8 @@ impl ReplicaSet {
         ReplicaSetView {
             replicas: self.desired,
             resource_version,
+            may_delete_pods: self.pods > self.desired,
+            unavailable_replicas: (self.desired - self.available).max(0) as u32,
             ..self.view.clone()
         }
     }
@@ -122,8 +124,10 @@ pub(crate) struct Api {
     pub(crate) cordoned: BTreeSet<&'static str>,
     /// The removal signals of `node-1`.
     pub(crate) removal: Option<NodeRemoval>,
-    /// A quota rejects all new pods.
-    pub(crate) rejects_pods: bool,
+    /// How many pods a quota allows the Deployment, including terminating ones.
+    pub(crate) pod_quota: Option<usize>,
+    /// How many of the Deployment's pods fit on a node. A node without an entry has no limit.
+    pub(crate) pod_limits: BTreeMap<&'static str, usize>,
     pub(crate) holds: Vec<HoldView>,
     /// Source of resource versions and UIDs.
     counter: u64,
@@ -151,7 +155,8 @@ impl Api {
             pods: Vec::new(),
             cordoned: BTreeSet::new(),
             removal: None,
-            rejects_pods: false,
+            pod_quota: None,
+            pod_limits: BTreeMap::new(),
             holds: Vec::new(),
             counter: 0,
         }
@@ -186,6 +191,16 @@ impl Api {
 
     pub(crate) fn pod(&self, uid: &str) -> Option<&Pod> {
         self.pods.iter().find(|pod| *pod.view.uid == *uid)
+    }
+
+    pub(crate) fn find(&self, uid: &str) -> Option<usize> {
+        self.pods.iter().position(|pod| &*pod.view.uid == uid)
+    }
+
+    pub(crate) fn pods_on(&self, node: &str) -> usize {
+        let pods = self.pods.iter();
+        pods.filter(|pod| pod.view.node.as_deref() == Some(node))
+            .count()
     }
 
     pub(crate) fn hold_of(&self, uid: &str) -> Option<&HoldView> {
@@ -266,7 +281,7 @@ impl Api {
 }
 
 /// The objects of each kind at one moment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ClusterState {
     pub(crate) deployment: Rc<DeploymentView>,
     /// It lags like the Deployment.
@@ -279,12 +294,24 @@ pub(crate) struct ClusterState {
 }
 
 impl ClusterState {
+    pub(crate) fn hold_of(&self, uid: &str) -> Option<&HoldView> {
+        self.holds.iter().find(|hold| hold.spec.victim_uid == uid)
+    }
+
+    pub(crate) fn holds_with_pods(&self) -> Vec<(&HoldView, Option<&PodView>)> {
+        let pod_of = |hold: &HoldView| {
+            let mut pods = self.pods.iter();
+            pods.find(|pod| *pod.uid == *hold.spec.victim_uid)
+        };
+        self.holds.iter().map(|hold| (hold, pod_of(hold))).collect()
+    }
+
     /// Returns the workload as a cache presents it. `reversed` reverses the order of all lists.
     pub(crate) fn workload(&self, reversed: bool) -> Workload<'_> {
         let open = self
             .holds
             .iter()
-            .filter(|hold| hold.status.phase != Phase::Completed);
+            .filter(|hold| !hold.status.phase.is_released());
         let cordons = self.cordoned.iter().map(|node| (*node, &*CORDON));
         let signals = self.removal.iter().map(|removal| (NODES[0], removal));
         let mut workload = Workload {
@@ -301,8 +328,14 @@ impl ClusterState {
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             budget: BudgetEffect::None,
-            last_failure_at: None,
+            last_failure_at: self
+                .holds
+                .iter()
+                .filter_map(|hold| hold.status.failed_at())
+                .max(),
             unreachable_nodes: BTreeSet::new(),
+            has_schedulable_node: true,
+            consent: Consent::Owner,
         };
         if reversed {
             workload.replica_sets.reverse();

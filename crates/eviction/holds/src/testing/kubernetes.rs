@@ -41,17 +41,18 @@ impl Api {
             let is_available = |pod: &&usize| self.pods[**pod].view.is_available(min_ready, now);
             let available = active.iter().filter(is_available).count();
 
+            let room = self
+                .pod_quota
+                .map_or(usize::MAX, |quota| quota.saturating_sub(self.pods.len()));
             let set = &mut self.sets[index];
             set.available = available as i32;
             set.pods = active.len() as i32;
-            let is_rejected = self.rejects_pods && set.pods < set.desired;
-            set.view.failure = is_rejected.then(|| "exceeded quota".into());
+            let missing = (set.desired as usize).saturating_sub(active.len());
+            set.view.failure = (missing > room).then(|| "exceeded quota".into());
 
-            if !is_rejected {
-                let set = set.clone();
-                for _ in set.pods..set.desired {
-                    self.create_pod(&set.view, now, startup);
-                }
+            let set = set.view.clone();
+            for _ in 0..missing.min(room) {
+                self.create_pod(&set, now, startup);
             }
         }
 
@@ -61,7 +62,9 @@ impl Api {
     }
 
     fn active_pods(&self, set: &ReplicaSet) -> Vec<usize> {
-        let is_member = |pod: &Pod| pod.view.replica_set.as_deref() == Some(&*set.view.uid);
+        let is_member = |pod: &Pod| {
+            pod.view.replica_set.as_deref() == Some(&*set.view.uid) && !pod.view.is_detached()
+        };
         (0..self.pods.len())
             .filter(|index| self.pods[*index].is_active() && is_member(&self.pods[*index]))
             .collect()
@@ -154,18 +157,18 @@ impl Api {
         }
     }
 
-    /// Returns the emptiest node that is not cordoned. Nodes that the pod prefers to avoid come last.
+    /// Returns the emptiest node that is neither cordoned nor full. Nodes that the pod prefers to avoid come last.
     fn fitting_node(&self, pod: &Pod) -> Option<&'static str> {
-        let pods_on = |node| {
-            let pods = self.pods.iter();
-            pods.filter(|pod| pod.view.node.as_deref() == Some(node))
-                .count()
+        let has_room = |node: &&str| {
+            let limit = self.pod_limits.get(node);
+            limit.is_none_or(|limit| self.pods_on(node) < *limit)
         };
         self.nodes
             .iter()
             .copied()
             .filter(|node| !self.cordoned.contains(node))
-            .min_by_key(|node| (pod.avoid.contains(*node), pods_on(node)))
+            .filter(has_room)
+            .min_by_key(|node| (pod.avoid.contains(*node), self.pods_on(node)))
     }
 }
 

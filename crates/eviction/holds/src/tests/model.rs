@@ -10,11 +10,13 @@
 //! - [`invariants`]: the checks after every step.
 //!
 //! [`histories`] tests random histories, [`drains`] tests histories without failures, and [`last_pod`] tests those with a
-//! failing replacement. [`regressions`] contains specific histories that random testing found.
+//! failing replacement. [`regressions`] contains specific histories that random testing found. [`comparison`] runs whole
+//! drains with and without Belay.
 //!
 //! Time is a counter of seconds that the history advances. Nothing sleeps or reads a clock.
 
 mod belay;
+mod comparison;
 mod drains;
 mod histories;
 mod invariants;

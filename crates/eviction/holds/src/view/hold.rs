@@ -244,8 +244,8 @@ pub enum Phase {
     Active,
     /// The pod can be evicted for the rest of its drain. This is never reversed.
     Released,
-    /// The pod is gone, or it was not evicted and its drain has ended. After a Scale or single-replica handover, Belay
-    /// first waits up to 10 minutes for the workload to be available. Belay deletes the hold after
+    /// The pod is gone, or it was not evicted and its drain has ended. After a handover, Belay
+    /// first waits up to 10 minutes for an available pod. Belay deletes the hold after
     /// `evictionHold.historyTTL`, or when the pod is held again.
     Completed,
 }
@@ -385,11 +385,10 @@ impl HoldStatus {
 
     /// Returns the message for ending the hold: `why`, followed by what the hold was waiting for.
     pub(crate) fn ending_message(&self, why: &str) -> String {
-        match &*self.reason {
-            "RollingBack" => self.message.clone(),
-            _ if self.message.is_empty() => why.to_owned(),
-            _ => format!("{why}: {}", self.message),
+        if self.message.is_empty() {
+            return why.to_owned();
         }
+        format!("{why}: {}", self.message)
     }
 
     /// Returns this status in the `Released` phase.

@@ -23,6 +23,17 @@ pub struct NodeView {
     pub preemption: Option<Preemption>,
     /// `Ready` is `Unknown`, or the node has the unreachable taint.
     pub unreachable: bool,
+    pub traits: NodeTraits,
+}
+
+/// What a node's metadata shows about its drain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeTraits {
+    pub is_aws_spot: bool,
+    /// The node belongs to a NodePool or a provider's node group, which an autoscaler can extend.
+    pub is_in_node_group: bool,
+    /// The field manager that has set `spec.unschedulable`.
+    pub cordon_manager: Option<Box<str>>,
 }
 
 /// The meaning of the AKS condition `PreemptionScheduled`, which only its message shows (Azure/karpenter-provider-azure

@@ -35,15 +35,8 @@ pub struct Starting {
     pub is_backing_off: bool,
     /// The init container that is running. A sidecar is not included.
     pub init_container: Option<Box<str>>,
-    pub gate: Option<Gate>,
-}
-
-/// A gate that another controller must open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gate {
-    Scheduling,
-    /// The containers are ready, but a readiness gate is not.
-    Readiness,
+    /// A scheduling gate keeps the pod from being scheduled.
+    pub is_gated: bool,
 }
 
 impl Startup {

@@ -99,7 +99,7 @@ fn controller_actions(webhook: &Webhook, now: Timestamp) -> Vec<Action> {
             holds,
             live: None,
             outlook: None,
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             refused: None,
             rules: &HandoverRules::default(),

@@ -30,8 +30,8 @@ use templates::Templates;
 use usage::Usage;
 
 pub(super) use claims::ClaimObjects;
-pub use quota::rejects_another_pod;
 pub(crate) use quota::{Creation, Quotas};
+pub use quota::{rejects_another_pod, reserve_quota};
 pub use replacements::recreation_of;
 pub(crate) use replacements::{Replacement, Replacements, ReviewedBuilder};
 

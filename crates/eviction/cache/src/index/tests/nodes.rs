@@ -397,3 +397,50 @@ fn node_is_unavailable_until_the_scheduler_could_use_it() {
         assert_eq!([129, 130].map(count), [expected, 0]);
     }
 }
+
+#[test]
+fn workload_has_no_schedulable_node_only_if_all_that_it_could_use_are_cordoned() {
+    struct Case {
+        name: &'static str,
+        nodes: Vec<ObservedNode>,
+        expected: bool,
+    }
+    let control_plane = |name| tainted(name, "node-role.kubernetes.io/control-plane", 0);
+    let table = [
+        Case {
+            name: "another worker",
+            nodes: vec![node("a", true), untainted("b")],
+            expected: true,
+        },
+        Case {
+            name: "a taint that the pods may tolerate",
+            nodes: vec![node("a", true), tainted("b", "example.com/gpu", 0)],
+            expected: true,
+        },
+        Case {
+            name: "only the control plane is left",
+            nodes: vec![node("a", true), node("b", true), control_plane("c")],
+            expected: false,
+        },
+        Case {
+            name: "the pod runs on the control plane",
+            nodes: vec![control_plane("a"), control_plane("c")],
+            expected: true,
+        },
+    ];
+
+    for case in table {
+        let (index, _) = two_workloads();
+        IndexSink(index.clone()).replace(case.nodes);
+
+        let state = index.state.read();
+        let deployments = state.deployments.values().flat_map(|named| named.values());
+        let mut workloads = deployments.map(|deployment| state.workload(deployment));
+        let on_first_node = workloads.find(|it| it.deployment.name == "x").unwrap();
+        assert_eq!(
+            on_first_node.has_schedulable_node, case.expected,
+            "{}",
+            case.name
+        );
+    }
+}

@@ -137,32 +137,10 @@ fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping
 }
 
 #[test]
-fn gate_is_reported_only_if_nothing_else_is_missing() {
-    for (conditions, expected) in [
-        (json!([]), None),
-        (
-            json!([condition("ContainersReady", 5)]),
-            Some(Gate::Readiness),
-        ),
-        (
-            json!([
-                condition("ContainersReady", 5),
-                condition("target-health", 5)
-            ]),
-            None,
-        ),
-        (
-            json!([{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]),
-            Some(Gate::Scheduling),
-        ),
-    ] {
-        assert_eq!(
-            project(&json!({"conditions": conditions}))
-                .underway()
-                .unwrap()
-                .gate,
-            expected,
-            "{conditions}"
-        );
+fn scheduling_gate_is_reported() {
+    for (reason, expected) in [("SchedulingGated", true), ("Unschedulable", false)] {
+        let conditions = json!([{"type": "PodScheduled", "status": "False", "reason": reason}]);
+        let startup = project(&json!({"conditions": conditions}));
+        assert_eq!(startup.underway().unwrap().is_gated, expected, "{reason}");
     }
 }

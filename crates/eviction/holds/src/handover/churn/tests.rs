@@ -1,3 +1,4 @@
+use crate::handover::preflight::Preflight;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
 use crate::testing::{KARPENTER_USER, OLD, Scene, cordoned_long_ago, hold};
@@ -21,7 +22,10 @@ fn handover(node: &str, second: i64) -> HoldView {
 /// Karpenter evicts the second replacement from the extra node of the first handover.
 fn third_eviction() -> Scene {
     let mut scene = Scene::requested();
-    scene.is_karpenter_outdated = Some(true);
+    scene.preflight = Some(Preflight {
+        is_karpenter_outdated: true,
+        ..Preflight::default()
+    });
     scene.holds[0].spec.evictor = KARPENTER_USER.into();
     scene
         .holds
@@ -50,12 +54,12 @@ fn only_the_third_handover_of_a_cycle_is_skipped() {
     let started = |name, change| Case {
         name,
         change,
-        reason: "Restarting",
+        reason: "AwaitingRestart",
     };
     let table = [
         skipped("an old Karpenter", |_| {}),
         skipped("no permission", |it| {
-            it.is_karpenter_outdated = None;
+            it.preflight = None;
             it.settings().disabled = vec![Mode::Scale, Mode::Detach];
         }),
         skipped("no request yet", |it| {
@@ -64,7 +68,9 @@ fn only_the_third_handover_of_a_cycle_is_skipped() {
             it.holds[0].spec.evictor.clear();
             it.holds[0].spec.tainted_by = Some(&crate::evictors::KARPENTER);
         }),
-        started("leases work", |it| it.is_karpenter_outdated = Some(false)),
+        started("leases work", |it| {
+            it.preflight = Some(Preflight::default())
+        }),
         started("the first handover", |it| it.holds.truncate(1)),
         started("the second handover", |it| it.holds.truncate(2)),
         started("another client", |it| {
@@ -95,13 +101,11 @@ fn only_the_third_handover_of_a_cycle_is_skipped() {
 
 #[test]
 fn version_is_read_only_for_a_repeated_handover() {
-    let unknown = third_eviction().with(|it| it.is_karpenter_outdated = None);
+    let unknown = third_eviction().with(|it| it.preflight = None);
     let plan = unknown.plan();
-    assert!(
-        plan.needs_karpenter_version && plan.sequences.is_empty(),
-        "{plan:?}"
-    );
+    assert!(plan.sequences.is_empty(), "{plan:?}");
+    assert!(plan.needs_preflight.unwrap().needs_karpenter_version);
 
     let second = unknown.with(|it| it.holds.truncate(2));
-    assert!(!second.plan().needs_karpenter_version);
+    assert_eq!(second.plan().needs_preflight, None);
 }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::action::Action;
+use crate::evictors::KARPENTER;
 use crate::handover::plan::Outlook;
 use crate::policy::{Consent, Mode};
 use crate::testing::{OLD, Scene, cordoned_long_ago, pod};
@@ -180,10 +181,7 @@ fn stalled_hold_yields_to_a_stranded_pod() {
 
 #[test]
 fn time_that_a_leader_waited_for_its_lock_is_no_startup() {
-    let long_ago: Change = |scene| {
-        scene.victim().startup = Startup::Took(7200);
-        scene.deployment.template.declared_startup_seconds = 600;
-    };
+    let long_ago: Change = |scene| scene.victim().startup = Startup::Took(7200);
     let with_standby: Change = |scene| {
         scene.victim().startup = Startup::Took(100);
         scene.scale_to(2);
@@ -198,28 +196,65 @@ fn time_that_a_leader_waited_for_its_lock_is_no_startup() {
 }
 
 #[test]
-fn slow_startup_prolongs_the_outage_of_a_stranded_pod_by_at_most_a_minute() {
+fn probes_show_the_startup_of_a_pod_that_was_unready_since() {
+    let scene = drained(1).with(|scene| {
+        scene.victim().startup = Startup::Took(7200);
+        scene.deployment.template.declared_startup_seconds = 150;
+    });
+    assert_eq!(released_after(scene, |_| {}, Outlook::default()), Some(150));
+}
+
+#[test]
+fn stranded_pod_waits_for_the_expected_startup_of_a_healthy_replacement() {
     let scene = drained(1).with(|scene| scene.victim().startup = Startup::Took(100));
     let stranded = Outlook {
         stranded_since: Some(START),
         ..Outlook::default()
     };
-    assert_eq!(released_after(scene, |_| {}, stranded), Some(60));
+    assert_eq!(released_after(scene, |_| {}, stranded), Some(200));
 }
 
 #[test]
-fn client_that_does_not_retry_is_not_held() {
-    let fleetlock = "system:serviceaccount:default:fleetlock";
-    let mut scene = drained(1);
-    assert!(scene.settings().ignores_evictor(fleetlock));
-    assert!(
-        !scene
-            .settings()
-            .ignores_evictor("system:serviceaccount:kube-system:kured")
-    );
+fn client_is_recognized_by_its_user_name_and_then_by_its_cordon() {
+    struct Case {
+        user: &'static str,
+        manager: &'static str,
+        expected: Option<Allowed>,
+    }
+    let ansible = "OpenAPI-Generator";
+    let table = [
+        Case {
+            user: "system:serviceaccount:default:fleetlock",
+            manager: "fleetlock",
+            expected: Some(Allowed::IgnoredEvictor),
+        },
+        Case {
+            user: "admin",
+            manager: ansible,
+            expected: Some(Allowed::IgnoredCordon(ansible.into())),
+        },
+        Case {
+            user: "admin",
+            manager: "kubectl",
+            expected: None,
+        },
+        Case {
+            user: "system:serviceaccount:kube-system:kured",
+            manager: ansible,
+            expected: None,
+        },
+    ];
+    let settings = Settings {
+        non_retrying_managers: vec![ansible.to_owned()],
+        ..Settings::default()
+    };
 
-    scene.settings().consent = Consent::Owner;
-    assert!(!scene.settings().ignores_evictor(fleetlock));
+    for case in table {
+        let mut removal = cordoned_long_ago();
+        removal.traits.cordon_manager = Some(case.manager.into());
+        let reason = client_without_retries(&settings, case.user, Some(&removal));
+        assert_eq!(reason, case.expected, "{} {}", case.user, case.manager);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
-use crate::view::hold::HoldTrigger;
+use crate::view::hold::{HoldStatus, HoldTrigger, Mode};
 use crate::view::{Startup, Strategy};
 use belay_testing::{START, after, runner};
 
@@ -283,6 +283,7 @@ fn pod_is_detached_during_a_rollout_only_if_the_rollout_is_stuck() {
             ..pod("new", NEW, "node-2")
         });
         (scene.deployment.revision, scene.deployment.status.replicas) = (Some(2), 2);
+        scene.named("a").startup = Startup::Took(100);
         let mut scene = scene.with(change);
         scene.settle();
         assert_eq!(scene.named("a").is_detached(), expected, "{name}");
@@ -377,7 +378,7 @@ fn expired_pod_is_evicted_with_the_requested_grace_period_if_its_node_terminates
             ..scene.workload()
         };
         let plan = crate::handover::reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),

@@ -114,20 +114,20 @@ fn alert_counts_a_last_pod_after_five_minutes_unless_its_replacement_is_known_to
         Case {
             name: "no node joins",
             change: |scene| {
-                scene.deployment.template.declared_startup_seconds = 500;
+                scene.victim().startup = Startup::Took(250);
                 scene.named("new").node = None;
             },
             counted_from: Some(300),
         },
         Case {
-            name: "startup probe",
-            change: |scene| scene.deployment.template.declared_startup_seconds = 500,
+            name: "slow held pod",
+            change: |scene| scene.victim().startup = Startup::Took(250),
             counted_from: Some(500),
         },
         Case {
-            name: "crash despite a startup probe",
+            name: "crash despite a slow held pod",
             change: |scene| {
-                scene.deployment.template.declared_startup_seconds = 500;
+                scene.victim().startup = Startup::Took(250);
                 set_failing(scene, true);
             },
             counted_from: Some(300),

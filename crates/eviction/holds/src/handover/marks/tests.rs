@@ -34,18 +34,12 @@ fn pod_is_marked_before_its_replacement_is_created_if_that_changes_anything() {
 }
 
 #[test]
-fn pod_that_waits_for_its_turn_or_changes_its_method_is_marked() {
+fn pod_that_waits_for_its_turn_is_marked() {
     let mut queued =
         Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
     CLUSTER_AUTOSCALER.clone_into(&mut queued.holds[1].spec.evictor);
     queued.settle();
     assert_eq!(queued.summary()[1], "AwaitingDetach labeled");
-
-    let mut rejected =
-        Scene::crowded(Mode::Detach, 1).with(|scene| scene.settings().is_auto = true);
-    rejected.deployment.template.spread = Some(Spread::Required);
-    rejected.apply(rejected.plan_with(Some("denied"), None));
-    assert_eq!(describe_plan(&rejected.plan())[0], ["a: mark"]);
 }
 
 #[test]

@@ -73,18 +73,18 @@ impl<'a> Capacity<'a> {
             workload,
             pods,
             released_uids,
-            required_ready_seconds: min_ready::required_seconds(workload.deployment),
+            required_ready_seconds: min_ready::required_seconds(workload),
             now,
         }
     }
 
     /// Returns whether pods must be ready for longer than `minReadySeconds`, so that endpoints can propagate.
     pub(super) fn has_propagation_delay(&self) -> bool {
-        self.required_ready_seconds > self.workload.deployment.min_ready_seconds
+        self.required_ready_seconds > self.workload.min_ready_seconds()
     }
 
     pub(super) fn skip_propagation_delay(&mut self) {
-        self.required_ready_seconds = self.workload.deployment.min_ready_seconds;
+        self.required_ready_seconds = self.workload.min_ready_seconds();
     }
 
     /// Returns a copy that uses the pods from a live read.
@@ -96,7 +96,7 @@ impl<'a> Capacity<'a> {
     }
 
     fn is_available(&self, pod: &ActivePod<'_>) -> bool {
-        self.is_ready_for(pod, self.workload.deployment.min_ready_seconds)
+        self.is_ready_for(pod, self.workload.min_ready_seconds())
     }
 
     fn is_ready_for(&self, pod: &ActivePod<'_>, seconds: i32) -> bool {

@@ -109,9 +109,14 @@ pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<A
 /// Ends any leftover surge after protection was disabled or switched to another method. Once no surge remains, removes
 /// the deletion costs that it set. Returns whether this must finish before the holds are reconciled.
 pub(in crate::handover) fn end_leftover_surges(input: &Input<'_>, plan: &mut Plan) -> bool {
+    let mode = input.protection.map(|protection| protection.settings.mode);
     let Some(workload) = input.workload else {
         return false;
     };
+    if mode == Some(Mode::Scale) {
+        return false;
+    }
+
     let scale_targets = ScaleTarget::with_records(workload);
     if scale_targets.is_empty() {
         victim_costs::clear_marks(workload, input.live, plan, input.now);
@@ -119,11 +124,8 @@ pub(in crate::handover) fn end_leftover_surges(input: &Input<'_>, plan: &mut Pla
     }
 
     // Clear the surge from the holds. They would otherwise mistake it for the write of their own method.
-    let uses_other_method = input
-        .protection
-        .is_some_and(|protection| protection.settings.mode != Mode::Scale);
     let mut steps = Vec::new();
-    if uses_other_method {
+    if mode.is_some() {
         for (hold, victim) in &input.holds {
             if !victim.is_some_and(PodView::is_detached) {
                 steps.extend(forget_surge(workload, hold));

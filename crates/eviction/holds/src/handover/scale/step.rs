@@ -11,15 +11,16 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, is_recorded_as_released, is_released_by_surge};
 use super::ending::{end_surge, event, forget_surge, refers_to_surge};
-use super::holds::{self, HeldPods, OpenHold};
+use super::holds::{self, HeldPods};
 use super::scale_target::ScaleTarget;
 use super::victim_costs;
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::awaited::{Awaited, check_rolled_out};
-use crate::handover::hold_status::{abandon, held_event, release};
+use crate::handover::hold_status::{ABANDONED, release};
+use crate::handover::life_cycle::{self, Method, OpenHold};
 use crate::handover::plan::{Input, Plan};
 use crate::handover::progress::REJECTED_WAIT;
 use crate::handover::{LivePod, Workload, min_ready, proactive};
@@ -45,36 +46,94 @@ struct ScaleReconciler<'a> {
     now: Timestamp,
 }
 
-/// Reconciles a workload that uses Scale handovers.
-pub(in crate::handover) fn reconcile<'a>(
+pub(in crate::handover) struct Scale<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
-    settings: &Settings,
-    plan: &mut Plan,
-) {
-    let now = input.now;
-    let unsupported = workload.supported(settings).err();
-    let victims = holds::classify(input, workload, unsupported, plan);
+    settings: &'a Settings,
+    /// How many holds this reconcile has released for [`holds::spare_pods`].
+    spare_pods_used: usize,
+}
 
-    let mut capacity = Capacity::from_cache(workload, victims.released_uids.clone(), now);
-    if capacity.has_propagation_delay()
-        && let Some(next) = victims.open.first()
-        && !min_ready::has_time_to_wait(next.hold, now, plan)
-    {
-        capacity.skip_propagation_delay();
+impl<'a> Scale<'a> {
+    pub(in crate::handover) fn new(
+        input: &'a Input<'a>,
+        workload: &'a Workload<'a>,
+        settings: &'a Settings,
+    ) -> Self {
+        Self {
+            input,
+            workload,
+            settings,
+            spare_pods_used: 0,
+        }
+    }
+}
+
+impl<'a> Method<'a> for Scale<'a> {
+    /// A pod is replaced once the surge record says so. [`ScaleReconciler`] writes that record after a live read.
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> life_cycle::Stage {
+        let replaced = life_cycle::Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
+
+        if let Some(record) = ScaleTarget::for_workload(self.workload).record {
+            let is_late =
+                is_recorded_as_released(record, &pod.uid) && self.input.now >= hold.spec.deadline;
+            if is_late || is_released_by_surge(self.workload, &pod.uid) {
+                return replaced;
+            }
+            return life_cycle::Stage::InSurge;
+        }
+
+        let has_spare_pod = self.workload.supported(self.settings).is_err()
+            && holds::spare_pods(self.input, self.workload, hold) > self.spare_pods_used;
+        if has_spare_pod {
+            self.spare_pods_used += 1;
+            return replaced;
+        }
+        life_cycle::Stage::Unfinished
     }
 
-    let reconciler = ScaleReconciler {
-        input,
-        workload,
-        scale_target: ScaleTarget::for_workload(workload),
-        victims,
-        capacity,
-        max_surge: settings.surge_replicas.max(1),
-        unsupported,
-        now,
-    };
-    reconciler.run(plan);
+    fn has_removed(&self, hold: &HoldView) -> bool {
+        let now = self.input.now;
+        let Some(record) = ScaleTarget::for_workload(self.workload).record else {
+            return hold.status.restarted_at.is_some()
+                && holds::is_fully_available(self.workload, now);
+        };
+
+        let uid = &hold.spec.victim_uid;
+        let released_uids = record.released.iter().map(String::as_str).collect();
+        is_recorded_as_released(record, uid)
+            || Capacity::from_cache(self.workload, released_uids, now).suffices_without(uid, record)
+    }
+
+    fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
+        let Self {
+            input,
+            workload,
+            settings,
+            ..
+        } = *self;
+        let victims = HeldPods::new(input, workload, holds);
+
+        let mut capacity = Capacity::from_cache(workload, victims.released_uids.clone(), input.now);
+        if capacity.has_propagation_delay()
+            && let Some(next) = victims.open.first()
+            && !min_ready::has_time_to_wait(next.hold, input.now, plan)
+        {
+            capacity.skip_propagation_delay();
+        }
+
+        let reconciler = ScaleReconciler {
+            input,
+            workload,
+            scale_target: ScaleTarget::for_workload(workload),
+            victims,
+            capacity,
+            max_surge: settings.surge_replicas.max(1),
+            unsupported: workload.supported(settings).err(),
+            now: input.now,
+        };
+        reconciler.run(plan);
+    }
 }
 
 /// Returns whether an earlier reconcile found that the pod can be released to its eviction client.
@@ -93,21 +152,15 @@ fn can_release(capacity: &Capacity<'_>, record: &SurgeRecord, open: &OpenHold<'_
 }
 
 impl ScaleReconciler<'_> {
-    /// Plans the surge's next step, and updates the holds in [`HeldPods::open`] that this step does not write. Skips
-    /// those updates if it ends the surge because the workload no longer supports one.
+    /// Plans the surge's next step, and updates the holds in [`HeldPods::open`] that this step does not write.
     fn run(&self, plan: &mut Plan) {
-        let must_end = self
-            .unsupported
-            .is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate);
+        let must_end = self.unsupported.is_some_and(Unsupported::ends_holds);
         let stray_surges = ScaleTarget::stray_surges(self.workload);
 
         let surge_actions = match self.scale_target.record {
             _ if !stray_surges.is_empty() => self.undo_stray_surges(&stray_surges),
             None => self.without_surge(plan),
-            Some(_) if must_end => {
-                plan.add(self.forget_and_end("the workload no longer supports a Scale handover"));
-                return;
-            }
+            Some(_) if must_end => self.end("the workload no longer supports a Scale handover"),
             Some(record) if self.scale_target.was_changed() => self.handle_external_change(record),
             Some(record) => self.continue_surge(record, plan),
         };
@@ -121,7 +174,7 @@ impl ScaleReconciler<'_> {
             .collect();
         for open in &self.victims.open {
             if !updated_hold_uids.contains(open.hold.uid.as_str()) {
-                holds::wait(self.input, self.workload, open, self.unsupported, plan);
+                plan.add(self.wait(open.clone()));
             }
         }
         if !self.victims.open.is_empty() {
@@ -226,10 +279,7 @@ impl ScaleReconciler<'_> {
             first.hold.spec.victim_node
         );
 
-        // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a controller with
-        // a stale hold from starting a surge for a pod that is gone.
-        let mut steps = vec![self.waiting_status_update(first)];
-        steps.extend(held_event(self.workload.deployment, first.hold));
+        let mut steps = first.confirm(self.workload);
         steps.push(self.scale_target.write(Some(record.raised()), Some(record)));
         steps.push(event(
             self.workload,
@@ -241,18 +291,16 @@ impl ScaleReconciler<'_> {
         steps
     }
 
-    /// Returns the hold's status update. It is written first, to verify that the cached hold is current.
-    fn waiting_status_update(&self, open: &OpenHold<'_>) -> Action {
-        // A new leader has not seen the rejection yet. Keep reporting it until a surge succeeds.
-        let status = if self.input.refused.is_none() && open.hold.status.is_refused() {
-            open.hold.status.clone()
-        } else {
-            holds::waiting_status(self.input, self.workload, open, None)
-        };
-        Action::UpdateHold {
-            hold: open.hold.object(),
-            status,
+    /// Updates the status of a waiting hold.
+    fn wait(&self, mut open: OpenHold<'_>) -> Vec<Action> {
+        // A hold that records a surge is treated as interrupted if that surge disappears. So record the surge in the hold
+        // only if the surge record lists the pod: Belay never ends such a surge while the hold is open.
+        if let Some(record) = self.scale_target.record
+            && is_listed(record, &open)
+        {
+            open.status.restarted_at.get_or_insert(record.since);
         }
+        open.update(self.workload)
     }
 
     /// Returns how many replicas to add for `victims` held pods.
@@ -320,7 +368,8 @@ impl ScaleReconciler<'_> {
             if is_unrequested(hold) {
                 steps.extend(proactive::cancel_handover(self.workload, hold));
             } else {
-                steps.extend(abandon(hold, self.now));
+                let why = hold.status.ending_message(ABANDONED);
+                steps.extend(release(hold, Outcome::Abandoned, why, self.now));
             }
         }
         steps

@@ -234,7 +234,7 @@ impl Stage {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             workload: Some(&workload),
             protection: self.protection.as_ref(),

@@ -7,6 +7,15 @@ use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
 use belay_testing::after;
 
+/// Returns the scene just after the release at its deadline.
+fn expired(scene: Scene) -> Scene {
+    let mut scene = at_second(600, scene);
+    scene.holds[0].status.last_requested_at = Some(scene.now);
+    assert_eq!(describe_plan(&scene.plan()).concat(), EXPIRED);
+    scene.apply(scene.plan());
+    scene
+}
+
 /// Asserts the planned status and Event reasons for a scene's only hold.
 fn check_actions(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
@@ -195,7 +204,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
     use crate::handover::reconcile::reconcile;
     let scene = Scene::requested();
     let plan = reconcile(&Input {
-        is_karpenter_outdated: None,
+        preflight: None,
         trials: &[],
         workload: None,
         protection: None,
@@ -214,7 +223,7 @@ fn reverted_restart_is_retried_only_once() {
     let second_try = Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
     let record_removed = Scene::reverted().with(|scene| scene.deployment.records.clear());
     let restarted_again = &[
-        "web-7d9f-x-web7d9fx: Active Restarting",
+        "web-7d9f-x-web7d9fx: Active AwaitingRestart",
         "template: slot a, records web-7d9f-x-uid",
         "warning: RestartRenewed",
     ];
@@ -300,9 +309,9 @@ fn a_hold_expires_at_its_deadline_and_not_before() {
 }
 
 #[test]
-fn a_failed_handover_is_rolled_back_once_before_the_release() {
+fn a_failed_handover_is_rolled_back_once_after_the_release() {
     let rolled_back: &[&str] = &[
-        "web-7d9f-x-web7d9fx: Active RollingBack",
+        "web-7d9f-x-web7d9fx: Released Expired",
         "template: slot none, records web-7d9f-x-uid undone",
         "warning: HandoverRolledBack",
     ];
@@ -312,54 +321,52 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
     check_actions(vec![
         (
             "the deadline passed",
-            roll_back(at_second(600, Scene::starting())),
+            roll_back(expired(Scene::starting())),
             rolled_back,
         ),
         (
             "onFailure: Release does not change the template",
-            at_second(600, Scene::starting()),
-            EXPIRED,
+            expired(Scene::starting()),
+            &[],
         ),
         (
             "there is no restart to roll back",
-            roll_back(at_second(600, Scene::requested())),
-            EXPIRED,
+            roll_back(expired(Scene::requested())),
+            &[],
         ),
         (
             "another client changed the slot",
-            roll_back(at_second(600, Scene::starting()))
+            roll_back(expired(Scene::starting()))
                 .with(|scene| scene.deployment.slot = Some("b".into())),
-            EXPIRED,
+            &[],
         ),
         (
             "the Deployment was replaced, so its revision is unknown",
-            roll_back(at_second(600, Scene::starting()))
-                .with(|scene| scene.deployment.revision = None),
-            EXPIRED,
+            roll_back(expired(Scene::starting())).with(|scene| scene.deployment.revision = None),
+            &[],
         ),
         (
             "the Deployment controller has not observed a newer spec",
-            roll_back(at_second(600, Scene::starting()))
-                .with(|scene| scene.deployment.generation = 3),
-            EXPIRED,
+            roll_back(expired(Scene::starting())).with(|scene| scene.deployment.generation = 3),
+            &[],
         ),
         (
             "a user's rollout after the restart is not reverted",
-            roll_back(at_second(600, Scene::starting())).with(|scene| {
+            roll_back(expired(Scene::starting())).with(|scene| {
                 scene.deployment.revision = Some(3);
                 scene
                     .sets
                     .push(crate::testing::replica_set("user", 3, Some("a")));
             }),
-            EXPIRED,
+            &[],
         ),
         (
-            "already rolled back: the release follows",
-            already_rolled_back(at_second(600, Scene::reverted())),
-            EXPIRED,
+            "already rolled back",
+            already_rolled_back(expired(Scene::reverted())),
+            &[],
         ),
         (
-            "RollBack was chosen after the release: too late",
+            "the hold did not expire",
             roll_back(Scene::starting())
                 .with(|scene| scene.holds[0].status.phase = Phase::Released),
             &[],
@@ -410,8 +417,8 @@ fn hold_completes_when_pod_is_gone_and_workload_available() {
             COMPLETED,
         ),
         (
-            "the Deployment is paused",
-            gone(Scene::starting()).with(|scene| scene.deployment.paused = true),
+            "the Deployment is scaled to zero",
+            gone(Scene::starting()).with(|scene| scene.deployment.replicas = 0),
             COMPLETED,
         ),
         (
@@ -597,18 +604,18 @@ fn rollback_retry_does_not_change_status() {
 
 #[test]
 fn rollback_policy_applies_after_eviction_at_deadline() {
-    let late = at_second(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
+    let late = expired(Scene::starting().with(|scene| scene.victim().terminating = true));
     check_actions(vec![
         (
             "onFailure: Release does not change the template",
             late.clone(),
-            EXPIRED,
+            &[],
         ),
         (
             "onFailure: RollBack restores the template",
             roll_back(late),
             &[
-                "web-7d9f-x-web7d9fx: Active RollingBack",
+                "web-7d9f-x-web7d9fx: Released Expired",
                 UNDONE,
                 "warning: HandoverRolledBack",
             ],

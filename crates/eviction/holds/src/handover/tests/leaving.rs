@@ -31,6 +31,7 @@ fn removal_since(since: Timestamp) -> NodeRemoval {
         deadline: None,
         grace_deadline: None,
         node_created_at: Timestamp::UNIX_EPOCH,
+        traits: <_>::default(),
         only_cordoned: false,
         groups: <_>::default(),
         tainted_by: None,
@@ -88,7 +89,7 @@ impl Case {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
@@ -332,7 +333,7 @@ fn proactive_hold_restarts_without_eviction_held_event() {
     assert_eq!(
         actions,
         [[
-            "web-7d9f-x-web7d9fx: Active Restarting",
+            "web-7d9f-x-web7d9fx: Active AwaitingRestart",
             "template: slot a, records web-7d9f-x-uid",
             "event: HandoverStarted"
         ]]

@@ -20,7 +20,7 @@ fn check(table: Vec<(&str, Scene, &[&str])>) {
 }
 
 const RESTART: &[&str] = &[
-    "web-7d9f-x-web7d9fx: Active Restarting",
+    "web-7d9f-x-web7d9fx: Active AwaitingRestart",
     "event: EvictionHeld",
     "template: slot a, records web-7d9f-x-uid",
     "event: HandoverStarted",
@@ -57,7 +57,7 @@ fn a_steady_workload_is_restarted_once() {
                 scene.sets[0].slot = Some("a".into());
             }),
             &[
-                "web-7d9f-x-web7d9fx: Active Restarting",
+                "web-7d9f-x-web7d9fx: Active AwaitingRestart",
                 "event: EvictionHeld",
                 "template: slot b, records web-7d9f-x-uid",
                 "event: HandoverStarted",
@@ -72,7 +72,7 @@ fn a_steady_workload_is_restarted_once() {
                 }];
             }),
             &[
-                "web-7d9f-x-web7d9fx: Active Restarting",
+                "web-7d9f-x-web7d9fx: Active AwaitingRestart",
                 "event: EvictionHeld",
                 "template: slot a, records earlier web-7d9f-x-uid",
                 "event: HandoverStarted",
@@ -252,7 +252,7 @@ fn new_leader_keeps_reporting_a_rejected_restart_while_it_retries() {
     let scene = Scene::requested().with(|scene| {
         let status = &mut scene.holds[0].status;
         *status = status.waiting(
-            "RestartRefused",
+            "AwaitingRestart",
             "changes are frozen".to_owned(),
             true,
             after(0),
@@ -301,8 +301,8 @@ fn requeue_is_at_availability_or_deadline() {
     assert_eq!(late.plan().wake_at, Some(after(600)), "the deadline");
     assert_eq!(
         Scene::starting().plan().wake_at,
-        Some(after(600)),
-        "the deadline"
+        Some(after(60)),
+        "the end of the progress"
     );
 }
 
@@ -366,7 +366,7 @@ fn drained_replacement_restarts_while_old_pod_terminates() {
         scene.now = after(31);
     });
     let expected: [&[&str]; 1] = [&[
-        "web-58c6-y-web58c6y: Active Restarting",
+        "web-58c6-y-web58c6y: Active AwaitingRestart",
         "event: EvictionHeld",
         "template: slot b, records web-7d9f-x-uid web-58c6-y-uid",
         "event: HandoverStarted",

@@ -4,8 +4,8 @@ use super::*;
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::testing::{NEW, Scene, pod, replica_set};
-use crate::view::hold::HoldTrigger;
-use crate::view::{Gate, PodPhase, Starting, Startup};
+use crate::view::hold::{HoldTrigger, Outcome};
+use crate::view::{PodPhase, Starting, Startup};
 use belay_testing::{START, after};
 
 const NO_HELP: Outlook = Outlook {
@@ -51,7 +51,7 @@ fn rejected_write_releases_the_pod_unless_the_policy_waits() {
                 Scene::crowded(mode, 1).with(|scene| scene.settings().on_blocked = on_blocked);
             for now in [after(0), after(second)] {
                 scene.now = now;
-                scene.apply(scene.plan_with(Some("frozen"), None));
+                scene.apply(scene.plan_with(Some("frozen"), Some(NO_HELP)));
                 // The write failed.
                 scene.named("a").hold_mark = None;
             }
@@ -76,7 +76,7 @@ fn rejected_replacement_releases_the_pod_unless_a_terminating_pod_frees_the_quot
         scene.settle();
         assert_eq!(scene.plan().wake_at == Some(after(25)), expected.is_some());
         scene.now = after(25);
-        scene.settle();
+        scene.settle_with(None, Some(NO_HELP));
         assert_eq!(outcomes(&scene), [expected]);
         assert_eq!(
             scene.named("a").is_detached(),
@@ -87,12 +87,26 @@ fn rejected_replacement_releases_the_pod_unless_a_terminating_pod_frees_the_quot
 }
 
 #[test]
+fn rejected_replacement_releases_no_pod_that_a_budget_blocks() {
+    let mut scene = Scene::crowded(Mode::Detach, 1);
+    scene.sets[0].failure = Some("exceeded quota".into());
+    scene.settle();
+
+    scene.now = after(25);
+    let blocked = Outlook {
+        budget_denies: true,
+        ..NO_HELP
+    };
+    scene.settle_with(None, Some(blocked));
+    let wait = scene.holds[0].status.wait;
+    assert_eq!(wait.map(|wait| wait.reason), Some(WaitReason::Budget));
+}
+
+#[test]
 fn unschedulable_replacement_releases_the_pods_if_nothing_can_help() {
     let (failed, waiting) = (Some(Outcome::Failed), None);
     let table = [
-        (29, NO_HELP, [waiting; 3]),
-        (30, NO_HELP, [failed, failed, waiting]),
-        (59, NO_HELP, [failed, failed, waiting]),
+        (59, NO_HELP, [waiting; 3]),
         (60, NO_HELP, [failed; 3]),
         (60, NODE_RETURNS, [failed, failed, waiting]),
         (
@@ -114,7 +128,7 @@ fn unschedulable_replacement_releases_the_pods_if_nothing_can_help() {
     ];
     for (second, outlook, expected) in table {
         let mut scene = unschedulable(3).with(|scene| scene.now = after(second));
-        assert_eq!(scene.plan().needs_outlook.is_some(), second >= 30);
+        assert_eq!(scene.plan().needs_outlook.is_some(), second >= 60);
         scene.settle_with(None, Some(outlook));
         assert_eq!(outcomes(&scene), expected, "{second} {outlook:?}");
     }
@@ -204,22 +218,25 @@ fn hold_lasts_as_long_as_its_reason() {
             (140, Progress),
         ),
         (
-            "startup probe",
+            "startup probe, but a known startup",
             2,
             |it, _| it.deployment.template.declared_startup_seconds = 300,
-            (300, Progress),
+            (60, Progress),
         ),
         (
             "unknown startup",
             2,
-            |it, _| it.named("a").startup = Startup::Unknown,
-            (600, Progress),
+            |it, _| {
+                it.named("a").startup = Startup::Unknown;
+                it.deployment.template.declared_startup_seconds = 300;
+            },
+            (300, Progress),
         ),
         (
             "raised timeout",
             2,
             |it, _| it.settings().readiness_deadline_seconds = 601,
-            (600, Progress),
+            (60, Progress),
         ),
         (
             "crash loop",
@@ -273,7 +290,7 @@ fn hold_lasts_as_long_as_its_reason() {
             "unschedulable",
             2,
             |it, _| unscheduled(it, false),
-            (30, Progress),
+            (60, Progress),
         ),
         (
             "nominated",
@@ -316,7 +333,7 @@ fn hold_lasts_as_long_as_its_reason() {
                 initializing(it);
                 out.stranded_since = Some(after(7));
             },
-            (67, Progress),
+            (200, Progress),
         ),
         (
             "init container that started after the neighbor was stranded",
@@ -370,7 +387,7 @@ fn only_the_policy_keeps_a_hold_whose_own_pods_exclude_every_node() {
             name: "two replicas",
             replicas: 2,
             change: excluded,
-            end: (30, WaitReason::Progress),
+            end: (60, WaitReason::Progress),
         },
         Case {
             name: "closed budget",
@@ -379,7 +396,7 @@ fn only_the_policy_keeps_a_hold_whose_own_pods_exclude_every_node() {
                 excluded(scene, outlook);
                 outlook.budget_denies = true;
             },
-            end: (30, WaitReason::Progress),
+            end: (60, WaitReason::Progress),
         },
         Case {
             name: "last pod with a raised timeout",
@@ -432,17 +449,7 @@ fn outlook_is_read_for_the_replacement_and_its_release_names_the_anti_affinity()
 #[test]
 fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
     use WaitReason::{LastPod, Policy, Progress};
-    fn gated(scene: &mut Scene, phase: PodPhase, gate: Gate) {
-        starting(
-            scene,
-            phase,
-            Starting {
-                gate: Some(gate),
-                ..Starting::default()
-            },
-        );
-    }
-    let table: [(&str, Change, (i64, WaitReason)); 6] = [
+    let table: [(&str, Change, (i64, WaitReason)); 5] = [
         (
             "another node is cordoned",
             |it, out| {
@@ -457,7 +464,7 @@ fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
                 unscheduled(it, false);
                 it.settings().readiness_deadline_seconds = 601;
             },
-            (600, LastPod),
+            (60, Progress),
         ),
         (
             "onBlocked",
@@ -475,15 +482,14 @@ fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
         (
             "scheduling gate",
             |it, _| {
-                gated(it, PodPhase::Pending, Gate::Scheduling);
+                let gated = Starting {
+                    is_gated: true,
+                    ..Starting::default()
+                };
+                starting(it, PodPhase::Pending, gated);
                 it.named("new").node = None;
             },
             (60, Progress),
-        ),
-        (
-            "readiness gate",
-            |it, _| gated(it, PodPhase::Running, Gate::Readiness),
-            (600, Progress),
         ),
     ];
     for (name, change, expected) in table {
@@ -649,7 +655,7 @@ fn failed_rollout_releases_the_pod_that_waits_for_it() {
         scene.settle();
         assert_eq!(outcomes(&scene), [None], "{mode:?}");
         scene.deployment.has_failed_rollout = true;
-        scene.settle();
+        scene.settle_with(None, Some(NO_HELP));
         assert_eq!(outcomes(&scene), [Some(Outcome::Failed)], "{mode:?}");
     }
 }

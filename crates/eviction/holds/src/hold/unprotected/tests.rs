@@ -1,6 +1,8 @@
 use super::*;
+use crate::policy::Consent;
 use crate::policy::Mode;
 use crate::testing::Scene;
+use crate::testing::cordoned_long_ago;
 use crate::view::HoldMark;
 use belay_testing::{START, after};
 
@@ -19,7 +21,7 @@ fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
         at: START,
         is_eviction: true,
         is_node_drained: true,
-        node_deadline: None,
+        node_removal: Some(cordoned_long_ago()),
     };
     let mut case = Case {
         scene,
@@ -55,6 +57,10 @@ fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
             outcome
         }
     }
+}
+
+fn node(case: &mut Case) -> &mut NodeRemoval {
+    case.removal.node_removal.as_mut().unwrap()
 }
 
 fn end(case: &mut Case, outcome: Outcome) {
@@ -128,17 +134,26 @@ fn outcome_of_the_hold_decides() {
 
 #[test]
 fn eviction_without_a_hold_is_reported_only_if_the_webhook_would_have_denied_it() {
-    let table: [Row; 11] = [
+    let table: [Row; 12] = [
         ("protected", |_| {}, BYPASSED),
         (
             "the node's deadline had passed",
-            |case| case.removal.node_deadline = Some(after(-1)),
+            |case| node(case).deadline = Some(after(-1)),
             "Expired",
         ),
         (
             "the node's deadline left time",
-            |case| case.removal.node_deadline = Some(after(1)),
+            |case| node(case).deadline = Some(after(1)),
             BYPASSED,
+        ),
+        (
+            "the client does not retry",
+            |case| {
+                case.scene.settings().consent = Consent::Default;
+                case.scene.settings().non_retrying_managers = vec!["ansible".into()];
+                node(case).traits.cordon_manager = Some("ansible".into());
+            },
+            SKIPPED,
         ),
         (
             "the hold may not be cached yet",

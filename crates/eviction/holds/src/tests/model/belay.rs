@@ -16,7 +16,8 @@ use crate::handover::reconcile::reconcile;
 use crate::hold::{Decision, Facts, Request, Rules};
 use crate::policy::{Protection, Settings, Source};
 use crate::view::ObjectRef;
-use crate::view::hold::Phase;
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldView, Phase};
 use belay_kube_rules::Moment;
 use belay_testing::after;
 
@@ -152,7 +153,7 @@ impl World {
                 .holds
                 .iter()
                 .find(|hold| hold.spec.victim_uid == spec.victim_uid)
-                .map(crate::view::hold::HoldView::object);
+                .map(HoldView::object);
             // `create_hold` only replaces the version of an earlier drain's hold that the replica has cached. If the cached
             // version is stale, the stored hold remains and this record is lost.
             let surviving_hold = self
@@ -207,19 +208,7 @@ impl World {
     pub(super) fn plan(&self, cached: &ClusterState, now: Timestamp, reversed: bool) -> Plan {
         let workload = cached.workload(reversed);
         let protection = self.protection();
-        let mut holds: Vec<_> = cached
-            .holds
-            .iter()
-            .map(|hold| {
-                (
-                    hold,
-                    cached
-                        .pods
-                        .iter()
-                        .find(|pod| *pod.uid == *hold.spec.victim_uid),
-                )
-            })
-            .collect();
+        let mut holds = cached.holds_with_pods();
         if reversed {
             holds.reverse();
         }
@@ -230,7 +219,7 @@ impl World {
         let (workload, protection) = (Some(&workload), Some(&protection));
         let outlook = Some(self.outlook);
         reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             workload,
             protection,
@@ -278,107 +267,80 @@ impl World {
         writes
     }
 
-    /// Applies a write like the API server, with UID and `resourceVersion` preconditions.
+    /// Checks a write that the API server accepts, and applies it.
     fn apply(&mut self, action: Action) -> bool {
-        let matches_ref = |object: &ObjectRef, uid: &str, version: &str| {
-            object.uid == uid && object.resource_version == version
+        let stored_hold = |hold: &ObjectRef| {
+            let mut holds = self.api.holds.iter();
+            holds.find(|stored| stored.object() == *hold)
         };
-        match action {
+
+        match &action {
             Action::UpdateHold { hold, status } => {
-                let version = self.api.next().to_string();
-                let stored = self.api.holds.iter_mut().find(|candidate| {
-                    matches_ref(&hold, &candidate.uid, &candidate.resource_version)
-                });
-                let Some(stored) = stored else { return false };
-                check_hold_update(&stored.status, &status);
-                if stored.status != status {
-                    (stored.status, stored.resource_version) = (status, version);
+                if let Some(stored) = stored_hold(hold) {
+                    check_hold_update(&stored.status, status);
                 }
             }
             Action::DeleteHold { hold } | Action::ArchiveHold { hold, .. } => {
-                let holds = &mut self.api.holds;
-                let Some(index) = holds.iter().position(|candidate| {
-                    matches_ref(&hold, &candidate.uid, &candidate.resource_version)
-                }) else {
-                    return false;
-                };
-                let gone = holds.remove(index);
-                assert_eq!(
-                    gone.status.phase,
-                    Phase::Completed,
+                let is_completed = |stored: &HoldView| stored.status.phase == Phase::Completed;
+                assert!(
+                    stored_hold(hold).is_none_or(is_completed),
                     "deleted a hold that was not completed"
                 );
             }
-            Action::DeleteReplicaSet { set } => {
-                let sets = &mut self.api.sets;
-                let Some(index) = sets.iter().position(|candidate| {
-                    matches_ref(
-                        &set,
-                        &candidate.view.uid,
-                        &candidate.current_view().resource_version,
-                    )
-                }) else {
-                    return false;
-                };
-                let gone = sets.remove(index);
-                assert!(
-                    gone.desired == 0 && sets.iter().any(|set| set.release == gone.release),
-                    "still needed: {gone:?}"
-                );
-            }
+            Action::DeleteReplicaSet { set } => self.check_deleted_set(set),
             Action::PatchTemplate {
                 deployment,
                 slot,
                 records,
                 ..
             } => {
-                let target = &mut self.api.deployment;
-                if !matches_ref(&deployment, &target.uid, &target.resource_version) {
-                    return false;
+                if *deployment == self.api.deployment.object() {
+                    self.check_template_patch(slot.as_deref(), records);
                 }
-                assert_ne!(target.slot, slot, "a template patch that changes nothing");
-                let victim = self.invariants.check_patch(&target.records, &records);
-                let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
-                // Belay reverts a restart whose replacement is unschedulable even after the release, but it never starts a
-                // restart after the release.
-                let is_rollback = records
-                    .iter()
-                    .any(|record| record.victim == victim && record.rolled_back);
-                let latest_phase = if is_rollback {
-                    Phase::Completed
-                } else {
-                    Phase::Active
-                };
-                assert!(
-                    phase.is_some_and(|phase| phase <= latest_phase),
-                    "the template was changed for {victim}: {phase:?}"
-                );
-                let target = &mut self.api.deployment;
-                (target.slot, target.records) = (slot, records);
-                target.generation += 1;
-                self.api.deployment_written();
             }
-            // Only Cluster Autoscaler reads the mark of an attached pod.
-            Action::MarkPod { detach: None, .. } | Action::Event(_) => {}
-            other @ (Action::PatchPod { .. }
-            | Action::MarkPod { .. }
-            | Action::SetDoNotDisrupt { .. }
-            | Action::UnmarkPod { .. }
-            | Action::SetPodReady { .. }
-            | Action::WakeReplicaSet { .. }
-            | Action::EvictPod { .. }
-            | Action::EvictReplacement { .. }
-            | Action::DeleteOwner { .. }
-            | Action::CreateHold { .. }
-            | Action::Surge { .. }
-            | Action::UpdateSurgeRecord { .. }
-            | Action::CopySurge { .. }
-            | Action::RestoreMinReady { .. }
-            | Action::Scale { .. }) => {
-                panic!("unexpected action for a Restart handover: {other:?}")
-            }
+            Action::MarkPod { detach: None, .. } | Action::UnmarkPod { .. } => {}
+            other => panic!("unexpected action for a Restart handover: {other:?}"),
         }
-        true
+        self.api.apply(action, self.time)
+    }
+
+    fn check_deleted_set(&self, set: &ObjectRef) {
+        let (deleted, others): (Vec<_>, Vec<_>) = self
+            .api
+            .sets
+            .iter()
+            .partition(|stored| stored.current_view().object() == *set);
+
+        for gone in deleted {
+            let has_twin = others.iter().any(|set| set.release == gone.release);
+            assert!(gone.desired == 0 && has_twin, "still needed: {gone:?}");
+        }
+    }
+
+    fn check_template_patch(&mut self, slot: Option<&str>, records: &[HandoverRecord]) {
+        let target = &self.api.deployment;
+        assert_ne!(
+            target.slot.as_deref(),
+            slot,
+            "a template patch that changes nothing"
+        );
+        let victim = self.invariants.check_patch(&target.records, records);
+        let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
+
+        // Belay reverts a restart whose replacement is unschedulable even after the release, but it never starts a
+        // restart after the release.
+        let is_rollback = records
+            .iter()
+            .any(|record| record.victim == victim && record.rolled_back);
+        let latest_phase = if is_rollback {
+            Phase::Completed
+        } else {
+            Phase::Active
+        };
+        assert!(
+            phase.is_some_and(|phase| phase <= latest_phase),
+            "the template was changed for {victim}: {phase:?}"
+        );
     }
 }
 

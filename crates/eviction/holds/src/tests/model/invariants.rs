@@ -60,7 +60,7 @@ impl Default for Invariants {
 
 /// Checks a write to a hold's status.
 pub(super) fn check_hold_update(previous: &HoldStatus, current: &HoldStatus) {
-    let is_precondition_write = matches!(&*current.reason, "Restarting" | "RollingBack")
+    let is_precondition_write = matches!(&*current.reason, "AwaitingRestart" | "RollingBack")
         || current.message.contains("rolling back the restart");
     assert!(
         previous != current || is_precondition_write,

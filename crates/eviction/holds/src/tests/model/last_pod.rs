@@ -118,7 +118,7 @@ impl BadNight {
         if is(&[Trouble::NoCapacity, Trouble::OwnAntiAffinity]) {
             world.api.cordoned.extend(["node-2", "node-3"]);
         }
-        world.api.rejects_pods = is(&[Trouble::Rejected]);
+        world.api.pod_quota = is(&[Trouble::Rejected]).then_some(0);
         for pod in &mut world.api.pods[1..] {
             pod.startup = (!has_trouble).then_some(0);
         }

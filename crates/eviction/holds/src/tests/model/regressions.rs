@@ -111,6 +111,8 @@ fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
     world.run_controller(0, FRESH, None);
     world.round();
     world.advance(20);
+    // The first reconcile releases the hold.
+    world.run_controller(0, FRESH, None);
     world.run_controller(0, FRESH, None);
     world.round();
     assert_eq!(
@@ -138,6 +140,7 @@ fn an_undo_while_the_rollback_is_under_way_is_not_rolled_back_again() {
     world.run_controller(0, FRESH, None);
     world.round();
     world.advance(20);
+    world.run_controller(0, FRESH, None);
     world.run_controller(0, FRESH, None);
     world.roll_out();
     world.apply_user_action(UserAction::Undo);

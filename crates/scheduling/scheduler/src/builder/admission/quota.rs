@@ -113,25 +113,32 @@ impl Quotas {
         }
     }
 
-    /// Adds `times` the usage to each quota whose scopes it matches.
     pub(super) fn count(&mut self, namespace: &str, usage: &Usage, times: i64) {
-        let Some(quotas) = self.by_namespace.get_mut(namespace) else {
-            return;
-        };
-
-        for quota in quotas
-            .iter_mut()
-            .filter(|quota| usage.is_in_scope(&quota.spec))
-        {
-            for (name, used) in &mut quota.status.used {
-                let change = usage
-                    .amounts
-                    .get(name)
-                    .map_or(0, |amount| amount.milli().saturating_mul(times));
-                *used = (*used + Quantity::from_milli(change)).max(Quantity::ZERO);
-            }
+        if let Some(quotas) = self.by_namespace.get_mut(namespace) {
+            add_usage(quotas, usage, times);
         }
     }
+}
+
+/// Adds `times` the usage to each quota whose scopes it matches.
+fn add_usage(quotas: &mut [ResourceQuota], usage: &Usage, times: i64) {
+    for quota in quotas
+        .iter_mut()
+        .filter(|quota| usage.is_in_scope(&quota.spec))
+    {
+        for (name, used) in &mut quota.status.used {
+            let change = usage
+                .amounts
+                .get(name)
+                .map_or(0, |amount| amount.milli().saturating_mul(times));
+            *used = (*used + Quantity::from_milli(change)).max(Quantity::ZERO);
+        }
+    }
+}
+
+/// Counts pods that do not exist yet against a namespace's quotas.
+pub fn reserve_quota(quotas: &mut [ResourceQuota], pod: &PodSpec, count: u32) {
+    add_usage(quotas, &Usage::of_pod(pod), count.into());
 }
 
 /// Returns why a namespace's quotas would reject another pod like this running one. Its claims are not counted.

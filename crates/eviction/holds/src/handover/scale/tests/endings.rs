@@ -63,8 +63,14 @@ fn surge_ends_only_after_eviction_requests_stop() {
             &[],
         ),
     ]);
-    assert_eq!(at_second(300).plan().wake_at, Some(after(360)));
-    assert_eq!(requested_again_at(100).plan().wake_at, Some(after(460)));
+
+    // Otherwise the stalled hold would be checked earlier.
+    let wake_at = |mut stage: Stage| {
+        stage.protection.as_mut().unwrap().settings.on_blocked = crate::policy::OnBlocked::Wait;
+        stage.plan().wake_at
+    };
+    assert_eq!(wake_at(at_second(300)), Some(after(360)));
+    assert_eq!(wake_at(requested_again_at(100)), Some(after(460)));
 }
 
 #[test]
@@ -96,7 +102,10 @@ fn surge_lasts_until_released_pod_is_gone_or_abandoned() {
         (
             "the pod is gone",
             gone,
-            &[&["Deployment: 3, no record", "event: SurgeEnded"]],
+            &[
+                &["a-auid: Completed Expired"],
+                &["Deployment: 3, no record", "event: SurgeEnded"],
+            ],
         ),
         (
             "eviction requests stopped",
@@ -249,11 +258,7 @@ fn surge_ends_immediately_when_protection_is_disabled() {
             "the strategy is Recreate now",
             waiting(&["a"])
                 .with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
-            &[&[
-                "a-auid: Active ReplacementNotReady",
-                "Deployment: 3, no record",
-                "event: SurgeEnded",
-            ]],
+            &[released, restored],
         ),
         (
             "switched to Restart: the surge is cleared from the hold first",
@@ -330,7 +335,7 @@ fn release_message_has_the_kind_of_the_workload() {
 
     for (stage, expected) in [
         (recreated, "the pod's Rollout was deleted"),
-        (rolled_out, "a rollout of the Rollout is replacing the pod"),
+        (rolled_out, "a rollout has replaced the pod"),
     ] {
         let plan = stage.plan_with_live_read();
         let message = plan.actions().find_map(|action| match action {

@@ -124,12 +124,12 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
     });
     let released_for_eviction: Expected<'_> = &[
         &["b: patch"],
+        &["b-buid: Active AwaitingTurn"],
         &[
             "Deployment: record",
             "a-auid: Released HandedOver",
             "event: EvictionReleased",
         ],
-        &["b-buid: Active AwaitingTurn"],
     ];
     let other_pod_cheaper = first
         .clone()

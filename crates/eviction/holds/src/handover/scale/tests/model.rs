@@ -82,30 +82,6 @@ impl Api {
         api
     }
 
-    /// Returns the field that users set, which must be restored in the end: the replicas or the autoscaler's minimum.
-    fn scaled_field(&self) -> Option<i32> {
-        self.autoscaler
-            .as_ref()
-            .map_or(Some(self.deployment.replicas), |autoscaler| {
-                autoscaler.minimum
-            })
-    }
-
-    fn set_scaled_field(&mut self, value: Option<i32>) {
-        let version = self.next().to_string();
-        match &mut self.autoscaler {
-            Some(autoscaler) => {
-                autoscaler.minimum = value;
-                autoscaler.object.resource_version = version;
-            }
-            None => {
-                self.deployment.replicas = value.unwrap_or(1);
-                self.deployment.generation += 1;
-                self.deployment.resource_version = version;
-            }
-        }
-    }
-
     fn active(&self) -> Vec<usize> {
         (0..self.pods.len())
             .filter(|&at| self.pods[at].is_active())
@@ -118,10 +94,6 @@ impl Api {
             .into_iter()
             .filter(|&at| self.pods[at].view.is_available(min_ready, now))
             .count() as i32
-    }
-
-    fn find(&self, uid: &str) -> Option<usize> {
-        self.pods.iter().position(|pod| &*pod.view.uid == uid)
     }
 }
 

@@ -315,7 +315,7 @@ impl World {
                 .find(|pod| *pod.uid == *hold.spec.victim_uid)
         };
         let plan = crate::handover::reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: scene.preflight.as_ref(),
             trials: &[],
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
@@ -377,10 +377,6 @@ impl World {
                     ScaleDownMark::read(live.value.as_deref(), &live.record);
             }
             other => {
-                if matches!(&other, Action::UpdateHold { status, .. } if status.reason == "SwitchingMethod")
-                {
-                    self.refused = None;
-                }
                 self.scene.apply(Plan {
                     sequences: vec![vec![other]],
                     ..Plan::default()

@@ -8,18 +8,15 @@ use jiff::SignedDuration;
 use super::World;
 use crate::action::Action;
 use crate::answer::Answer;
-use crate::drain::LocalHoldState;
+use crate::drain::{LocalHoldState, is_unrequested};
 use crate::handover::LivePod;
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::hold::{Facts, Request, Rules, decide};
-use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::cluster::{Cache, ClusterState, Lag};
-use crate::view::ScalerKind;
-use crate::view::cost::COST_ANNOTATION;
-use crate::view::hold::{HoldTrigger, HoldView, Outcome};
-use crate::view::surge::SurgeRecord;
+use crate::view::ObjectRef;
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
 use belay_kube_rules::Moment;
 use belay_testing::after;
 
@@ -160,22 +157,12 @@ impl World {
             history_ttl: HISTORY,
             ..HandoverRules::default()
         };
-        let victim = |hold: &HoldView| {
-            cached
-                .pods
-                .iter()
-                .find(|pod| *pod.uid == *hold.spec.victim_uid)
-        };
-        let mut holds: Vec<_> = cached
-            .holds
-            .iter()
-            .map(|hold| (hold, victim(hold)))
-            .collect();
+        let mut holds = cached.holds_with_pods();
         if reversed {
             holds.reverse();
         }
         reconcile(&Input {
-            is_karpenter_outdated: None,
+            preflight: None,
             trials: &[],
             workload: Some(&cached.workload(reversed)),
             protection: protection.as_ref(),
@@ -242,49 +229,19 @@ impl World {
         writes
     }
 
-    /// Applies a write as the API server would, checking the UID and resourceVersion preconditions.
+    /// Checks a write that the API server accepts, and applies it.
     fn apply(&mut self, action: Action, is_cache_current: bool) -> bool {
-        match action {
-            Action::UpdateHold { hold, status } => {
-                let version = self.cluster.next().to_string();
-                let holds = self.cluster.holds.iter_mut();
-                let Some(stored) = holds.into_iter().find(|one| one.object() == hold) else {
-                    return false;
-                };
-                super::laws::watch_hold(&stored.status, &status);
-                if stored.status.outcome != status.outcome
-                    && matches!(
-                        status.outcome,
-                        Some(Outcome::HandedOver | Outcome::VictimGone)
-                    )
-                {
-                    self.invariants.handed_over_at = Some(self.time);
-                }
-                stored.spec.deadline = status.deadline.unwrap_or(stored.spec.deadline);
-                if stored.status != status {
-                    (stored.status, stored.resource_version) = (status, version);
-                }
-            }
+        let before = self.cluster.surge_record().clone();
+        match &action {
+            Action::UpdateHold { hold, status } => self.check_hold_update(hold, status),
             Action::DeleteHold { hold } => {
-                let Some(index) = self
-                    .cluster
-                    .holds
-                    .iter()
-                    .position(|one| one.object() == hold)
-                else {
-                    return false;
-                };
-                let deleted = self.cluster.holds.remove(index);
-                let is_unrequested = deleted.spec.trigger == HoldTrigger::NodeRemoval
-                    && deleted.status.last_requested_at.is_none();
-                let is_completed = deleted.status.phase == crate::view::hold::Phase::Completed;
-                assert!(
-                    is_completed || is_unrequested,
-                    "a hold was deleted in the middle of its drain"
-                );
-            }
-            Action::CreateHold { spec, .. } => {
-                self.cluster.create_hold(None, spec, after(self.time));
+                let mut holds = self.cluster.holds.iter();
+                if let Some(deleted) = holds.find(|stored| stored.object() == *hold) {
+                    assert!(
+                        deleted.status.phase == Phase::Completed || is_unrequested(deleted),
+                        "a hold was deleted in the middle of its drain"
+                    );
+                }
             }
             Action::Surge {
                 scaler_kind,
@@ -293,32 +250,17 @@ impl World {
                 record,
                 ..
             } => {
-                if !self.is_current_scale_target(scaler_kind, &object) {
-                    return false;
+                if self.cluster.is_current_scale_target(*scaler_kind, object) {
+                    self.watch_number(*number, before.as_ref(), record.as_ref(), is_cache_current);
                 }
-                let before = self.record().clone();
-                self.watch_number(number, before.as_ref(), record.as_ref(), is_cache_current);
-                self.cluster.set_scaled_field(number);
-                *self.record() = record;
             }
             Action::UpdateSurgeRecord {
                 scaler_kind,
                 object,
                 record,
             } => {
-                if !self.is_current_scale_target(scaler_kind, &object) {
-                    return false;
-                }
-                let before = self.record().clone();
-                if before != record {
+                if self.cluster.is_current_scale_target(*scaler_kind, object) && before != *record {
                     self.watch_record(before.as_ref(), record.as_ref());
-                    let (number, generation) = (
-                        self.cluster.scaled_field(),
-                        self.cluster.deployment.generation,
-                    );
-                    self.cluster.set_scaled_field(number);
-                    self.cluster.deployment.generation = generation;
-                    *self.record() = record;
                 }
             }
             Action::Scale {
@@ -326,70 +268,33 @@ impl World {
                 replicas,
                 ..
             } => {
-                let target = &mut self.cluster.deployment;
-                if target.object() != deployment {
-                    return false;
-                }
+                let target = &self.cluster.deployment;
+                let is_scale_down =
+                    *replicas < target.replicas && self.cluster.autoscaler.is_some();
                 assert!(
-                    replicas < target.replicas && self.cluster.autoscaler.is_some(),
+                    is_scale_down || target.object() != *deployment,
                     "unexpected direct scaling"
                 );
-                self.scale_to(Some(replicas));
             }
-            Action::CopySurge {
-                workload, record, ..
-            } => {
-                let version = self.cluster.next().to_string();
-                let target = &mut self.cluster.deployment;
-                if target.object() != workload {
-                    return false;
-                }
-                (target.autoscaler_surge, target.resource_version) = (record, version);
-            }
-            Action::PatchPod { pod, changes } => {
-                let Some(index) = self.cluster.find(&pod.uid) else {
-                    return false;
-                };
-                let target = &mut self.cluster.pods[index];
-                if pod.resource_version != target.version.to_string() {
-                    return false;
-                }
-                for (key, value) in changes {
-                    match key {
-                        key if key == Key::annotation(COST_ANNOTATION) => {
-                            target.deletion_cost = value.map(Into::into);
-                        }
-                        key if key == Key::annotation(MANAGED_ANNOTATION) => {
-                            target.record = Record::parse(value.as_deref());
-                        }
-                        other => panic!("a surge must not patch this pod key: {other}"),
-                    }
-                }
-                self.cluster.pod_written(index);
-            }
+            Action::CreateHold { .. } | Action::CopySurge { .. } | Action::PatchPod { .. } => {}
             other => panic!("unexpected action during a surge: {other:?}"),
         }
-        true
+        self.cluster.apply(action, self.time)
     }
 
-    /// Returns whether this object controls the replica count and has the current resourceVersion.
-    fn is_current_scale_target(
-        &self,
-        scaler_kind: ScalerKind,
-        object: &crate::view::ObjectRef,
-    ) -> bool {
-        let (kind, current) = match &self.cluster.autoscaler {
-            Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-            None => (ScalerKind::Deployment, self.cluster.deployment.object()),
+    fn check_hold_update(&mut self, hold: &ObjectRef, status: &HoldStatus) {
+        let mut holds = self.cluster.holds.iter();
+        let Some(stored) = holds.find(|stored| stored.object() == *hold) else {
+            return;
         };
-        assert_eq!(kind, scaler_kind);
-        current == *object
-    }
+        super::laws::watch_hold(&stored.status, status);
 
-    pub(super) fn record(&mut self) -> &mut Option<SurgeRecord> {
-        match &mut self.cluster.autoscaler {
-            Some(autoscaler) => &mut autoscaler.surge,
-            None => &mut self.cluster.deployment.surge,
+        let has_left = matches!(
+            status.outcome,
+            Some(Outcome::HandedOver | Outcome::VictimGone)
+        );
+        if has_left && stored.status.outcome != status.outcome {
+            self.invariants.handed_over_at = Some(self.time);
         }
     }
 

@@ -153,7 +153,8 @@ impl World {
         // Setting the current value is not observable. Neither is changing back to the value that Belay wrote.
         if self.cluster.scaled_field() != Some(value) {
             let matching_surge = self
-                .record()
+                .cluster
+                .surge_record()
                 .as_ref()
                 .filter(|record| record.field_value() == Some(value));
             self.invariants.wanted = matching_surge.map_or(Some(value), |record| record.original);
@@ -331,7 +332,7 @@ proptest! {
             prop_assert_eq!(world.run_controller(who, [0; 5], None), 0, "a stable cluster needs no writes");
         }
         prop_assert_eq!(world.cluster.scaled_field(), world.invariants.wanted.or(Some(REPLICAS)), "user's value was lost");
-        prop_assert_eq!(&*world.record(), &None);
+        prop_assert_eq!(&*world.cluster.surge_record(), &None);
         prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a pod still has Belay's deletion cost");
         let holds = world.cluster.holds.iter().filter(|hold| world.cluster.find(&hold.spec.victim_uid).is_none());
         prop_assert_eq!(holds.count(), 0, "the hold of a deleted pod was never deleted");

@@ -252,9 +252,11 @@ impl World {
         let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else {
             return;
         };
-        let is_released_by_this_surge = self.record().as_ref().is_some_and(|record| {
-            released_at >= record.since || record.released.iter().any(|released| released == uid)
-        });
+        let is_released_by_this_surge =
+            self.cluster.surge_record().as_ref().is_some_and(|record| {
+                released_at >= record.since
+                    || record.released.iter().any(|released| released == uid)
+            });
         self.invariants.disrupted |= !is_released_by_this_surge;
     }
 

@@ -1,0 +1,326 @@
+//! The life cycle of a handover's hold. It is the same for every method.
+//!
+//! [`LifeCycle::next`] decides what becomes of each open hold. The writes follow from that decision: a release is one
+//! status update, and the method starts or continues the handovers of the other holds. `docs/concepts/hold-rules.md` states the
+//! rules for users.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::awaited::Awaited;
+use super::detach::Detach;
+use super::hold_status::{ABANDONED, is_abandoned, release, update_waiting_status};
+use super::plan::{Input, Outlook, Plan};
+use super::progress::later;
+use super::restart::Restart;
+use super::scale::Scale;
+use super::situation::Workload;
+use super::wait::{self, Wait};
+use super::{deadlines, default_policy, last_pod, preflight, proactive, step};
+use crate::action::Action;
+use crate::answer::Held;
+use crate::drain::is_unrequested;
+use crate::policy::{Mode, Settings, Unsupported};
+use crate::view::PodView;
+use crate::view::hold::{HoldStatus, HoldView, Outcome};
+
+/// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
+
+/// A way to start a replacement pod.
+pub(super) trait Method<'a> {
+    /// Returns how far a pod's handover is. It is called once for each open hold, oldest first.
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage;
+
+    /// Returns whether the method has removed the hold's pod, which no longer runs.
+    fn has_removed(&self, hold: &HoldView) -> bool;
+
+    /// Starts or continues the handovers, and writes the status of each hold.
+    fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan);
+}
+
+/// How far a handover is, according to its method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Unfinished,
+    /// Like `Unfinished`, but the method decides when the drain is abandoned.
+    InSurge,
+    /// The pod is replaced, but is still leaving its Services.
+    LeavingServices,
+    /// The handover has ended with this outcome and message.
+    Ended(Outcome, String),
+}
+
+/// A hold that continues.
+#[derive(Clone, Debug)]
+pub(super) struct OpenHold<'a> {
+    pub(super) hold: &'a HoldView,
+    pub(super) victim: &'a PodView,
+    pub(super) awaited: Awaited<'a>,
+    /// The hold's next status. A method adds only the record of its own steps.
+    pub(super) status: HoldStatus,
+}
+
+impl OpenHold<'_> {
+    /// Returns the actions that store the status, if it has changed.
+    pub(super) fn update(&self, workload: &Workload<'_>) -> Vec<Action> {
+        update_waiting_status(workload.deployment, self.hold, self.status.clone())
+    }
+
+    /// Like [`Self::update`], but always writes. The `resourceVersion` precondition then stops a controller with a stale
+    /// hold before it starts a replacement.
+    pub(super) fn confirm(&self, workload: &Workload<'_>) -> Vec<Action> {
+        let mut steps = self.update(workload);
+        if steps.is_empty() {
+            steps.push(Action::UpdateHold {
+                hold: self.hold.object(),
+                status: self.status.clone(),
+            });
+        }
+        steps
+    }
+}
+
+/// What becomes of an open hold.
+enum Next<'a> {
+    Continue(Box<OpenHold<'a>>),
+    Release(Outcome, String),
+}
+
+/// Plans the next step of each open hold. `may_detach` is false after the policy has switched to another method.
+pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Plan) {
+    let Some((workload, settings)) = input.protected_workload() else {
+        for hold in input.open_holds() {
+            let (outcome, message) = without_protection(input, hold);
+            plan.add(release(hold, outcome, message, input.now));
+        }
+        return;
+    };
+
+    let mut method: Box<dyn Method<'a> + 'a> = match settings.mode {
+        Mode::Detach => Box::new(Detach::new(input, workload, settings, may_detach)),
+        Mode::Restart => Box::new(Restart::new(input, workload, settings)),
+        Mode::Scale => Box::new(Scale::new(input, workload, settings)),
+    };
+    let mut life_cycle = LifeCycle {
+        input,
+        workload,
+        settings,
+        unsupported: workload.supported(settings).err(),
+        outlook: input.outlook,
+    };
+
+    let mut open = Vec::new();
+    for (hold, victim) in input.holds.iter().copied() {
+        if hold.status.phase.is_released() {
+            continue;
+        }
+        match life_cycle.next(&mut *method, hold, victim, plan) {
+            Next::Continue(hold) => open.push(*hold),
+            Next::Release(outcome, message) => plan.add(release(hold, outcome, message, input.now)),
+        }
+    }
+    method.advance(open, plan);
+}
+
+/// Returns the end of a hold whose workload was deleted, or is no longer protected.
+fn without_protection(input: &Input<'_>, hold: &HoldView) -> (Outcome, String) {
+    let kind = &hold.spec.workload.kind;
+    match input.workload_of(hold) {
+        Some(_) => (
+            Outcome::NotNeeded,
+            format!("the {kind} is no longer protected"),
+        ),
+        None => (Outcome::VictimGone, format!("the pod's {kind} was deleted")),
+    }
+}
+
+struct LifeCycle<'a> {
+    input: &'a Input<'a>,
+    workload: &'a Workload<'a>,
+    settings: &'a Settings,
+    /// Why no handover can start now.
+    unsupported: Option<Unsupported>,
+    outlook: Option<Outlook>,
+}
+
+impl<'a> LifeCycle<'a> {
+    /// Decides what becomes of an open hold. The first rule that applies decides. `plan` only gets timers, requests for
+    /// reads, and warnings.
+    fn next(
+        &mut self,
+        method: &mut dyn Method<'a>,
+        hold: &'a HoldView,
+        victim: Option<&'a PodView>,
+        plan: &mut Plan,
+    ) -> Next<'a> {
+        let input = self.input;
+        let workload = self.workload;
+
+        if input.workload_of(hold).is_none() {
+            let (outcome, message) = without_protection(input, hold);
+            return Next::Release(outcome, message);
+        }
+        let Some(victim) = victim.filter(|victim| victim.is_active()) else {
+            let (outcome, message) = self.without_pod(hold, method.has_removed(hold));
+            return Next::Release(outcome, message.to_owned());
+        };
+        if let Some(why) = self.unsupported.filter(|why| why.ends_holds()) {
+            return Next::Release(Outcome::NotNeeded, why.advice());
+        }
+        if let Some((outcome, message)) = self.reason_not_to_start(hold, victim) {
+            return Next::Release(outcome, message);
+        }
+
+        let stage = method.stage(hold, victim, plan);
+        if let Stage::Ended(outcome, message) = stage {
+            return Next::Release(outcome, message);
+        }
+        if input.now >= hold.spec.deadline {
+            let why = deadlines::describe_timeout(workload, hold);
+            return Next::Release(Outcome::Expired, hold.status.ending_message(&why));
+        }
+
+        let mut open = self.waiting(hold, victim, &stage);
+        if stage == Stage::Unfinished && !is_starting(&open) && is_abandoned(input, hold, plan) {
+            return Next::Release(Outcome::Abandoned, hold.status.ending_message(ABANDONED));
+        }
+
+        // A hold without an eviction request delays no drain, so it needs no reason.
+        if !is_unrequested(hold) {
+            match wait::decide(input, workload, self.settings, &open, self.outlook, plan) {
+                Wait::Continue(wait) => open.status.wait = Some(wait),
+                Wait::Release(message) => {
+                    // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
+                    self.outlook = None;
+                    return Next::Release(Outcome::Failed, message);
+                }
+            }
+        }
+
+        plan.wake(hold.spec.deadline);
+        Next::Continue(Box::new(open))
+    }
+
+    /// Returns the end of a hold whose pod is terminating or gone. The pod can have been deleted, or evicted after it
+    /// became unready. [`crate::hold::unprotected`] reports an eviction that should have been denied.
+    fn without_pod(&self, hold: &HoldView, is_removed_by_method: bool) -> (Outcome, &'static str) {
+        if is_removed_by_method {
+            (Outcome::HandedOver, "the handover has replaced the pod")
+        } else if self.is_rolled_over(hold) {
+            (Outcome::HandedOver, "a rollout has replaced the pod")
+        } else if self.input.now >= hold.spec.deadline {
+            // The webhook allows the eviction at the deadline, without the controller.
+            (
+                Outcome::Expired,
+                "the hold timed out and the pod was removed before a replacement was available",
+            )
+        } else {
+            (
+                Outcome::VictimGone,
+                "the pod was removed before a replacement was available",
+            )
+        }
+    }
+
+    /// Returns whether a pod of a newer revision is available. A pod of the held pod's revision is no evidence, because it
+    /// may have been created after the deletion.
+    fn is_rolled_over(&self, hold: &HoldView) -> bool {
+        let workload = self.workload;
+        let hash = Some(hold.spec.victim_hash.as_str());
+        if hold.spec.victim_hash.is_empty() || workload.newest_hash() == hash {
+            return false;
+        }
+
+        let now = later(self.input.now, CLOCK_SKEW);
+        workload.active_pods().any(|pod| {
+            pod.template_hash.as_deref() != hash
+                && pod.is_available(workload.min_ready_seconds(), now)
+        })
+    }
+
+    /// Returns the end of a hold whose handover has not started, and is not needed or would do harm.
+    fn reason_not_to_start(&self, hold: &HoldView, victim: &PodView) -> Option<(Outcome, String)> {
+        // A surge lists all held pods, including those whose turn has not started.
+        let awaited = step::awaited(
+            self.workload,
+            victim,
+            self.settings.mode,
+            true,
+            self.input.now,
+        );
+        if proactive::has_begun(hold, self.workload) && awaited != Awaited::Surge {
+            return None;
+        }
+
+        // After this outcome, the webhook holds the pod again if the reason no longer applies.
+        if let Some(reason) =
+            default_policy::exemption(self.workload, self.settings, victim, self.input.now)
+        {
+            return Some((Outcome::NotNeeded, default_policy::describe(&reason)));
+        }
+
+        let harm = preflight::harm(self.input, self.workload, self.settings, hold, victim)?;
+        Some((Outcome::Failed, harm))
+    }
+
+    /// Returns the hold with a status that reports what it is waiting for.
+    fn waiting(&self, hold: &'a HoldView, victim: &'a PodView, stage: &Stage) -> OpenHold<'a> {
+        let workload = self.workload;
+        let now = self.input.now;
+
+        let is_leaving = *stage == Stage::LeavingServices;
+        let awaited = if is_leaving {
+            Awaited::EndpointRemoval
+        } else {
+            let is_requested = !is_unrequested(hold);
+            step::awaited(workload, victim, self.settings.mode, is_requested, now)
+        };
+
+        let refusal = self.refusal(hold, &awaited);
+        let denial = Held::awaiting(workload, victim, &awaited, hold.spec.deadline, now)
+            .with_blocker(workload, victim, self.unsupported, refusal.as_deref(), now);
+        let status = HoldStatus {
+            // If the replacement fails and the pod is replaced again, it gets another full removal.
+            endpoint_removal_started_at: is_leaving.then(|| removal_start(hold, now)),
+            ..hold
+                .status
+                .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
+        };
+
+        OpenHold {
+            hold,
+            victim,
+            awaited,
+            status,
+        }
+    }
+
+    /// Returns why the API server rejects the write that starts a replacement.
+    fn refusal(&self, hold: &HoldView, awaited: &Awaited<'_>) -> Option<String> {
+        if let Some(why) = self.input.refused {
+            let write = match self.settings.mode {
+                Mode::Detach => "detach the pod",
+                Mode::Restart => "restart the Deployment",
+                Mode::Scale => "add a surge replica",
+            };
+            return Some(format!("cannot {write} (retrying): {why}"));
+        }
+
+        // A new leader has not seen the rejection yet, and keeps reporting the one in the hold until a write succeeds.
+        let is_stored = hold.status.is_refused()
+            && hold.status.reason == awaited.reason()
+            && !self.workload.has_detached_pod();
+        is_stored.then(|| hold.status.message.clone())
+    }
+}
+
+/// Returns when the pod started to leave its Services, which is `now` if it has not started yet.
+pub(super) fn removal_start(hold: &HoldView, now: Timestamp) -> Timestamp {
+    hold.status.endpoint_removal_started_at.unwrap_or(now)
+}
+
+/// Returns whether a replacement is on its way. Ending the hold would then discard that pod.
+fn is_starting(open: &OpenHold<'_>) -> bool {
+    let has_no_obstacle = matches!(open.awaited, Awaited::Rolling(pod) if pod.obstacle().is_none());
+    has_no_obstacle && !last_pod::is_stalled(open.hold)
+}

@@ -1,0 +1,57 @@
+//! Runs the same seeded drain with and without Belay, and compares what the workloads suffer.
+//!
+//! [`scenario`] draws each dimension independently, [`drain`] runs one side, and [`judge`] compares the two sides by the
+//! model's own definitions.
+//!
+//! `BELAY_COMPARISONS` sets the number of seeds, and `BELAY_COMPARISON_SEED` the first one. A single seed prints its
+//! history.
+
+mod belay;
+mod client;
+mod drain;
+mod judge;
+mod members;
+mod scenario;
+
+use std::collections::BTreeMap;
+
+use self::drain::Drain;
+use self::judge::Harm;
+use self::scenario::Scenario;
+
+/// The number of seeds that take about a minute in CI.
+const DEFAULT_SEEDS: u64 = 2500;
+
+fn number_from_env(name: &str, default: u64) -> u64 {
+    match std::env::var(name) {
+        Ok(text) => text.parse().expect("the variable is a number"),
+        Err(_) => default,
+    }
+}
+
+#[test]
+fn drain_with_belay_is_never_worse_than_a_plain_drain() {
+    let first = number_from_env("BELAY_COMPARISON_SEED", 0);
+    let count = number_from_env("BELAY_COMPARISONS", DEFAULT_SEEDS);
+
+    let mut seeds_by_harm: BTreeMap<Harm, Vec<u64>> = BTreeMap::new();
+    for seed in first..first + count {
+        let scenario = Scenario::draw(seed);
+        let plain = Drain::plain(&scenario).run();
+        let held = Drain::with_belay(&scenario).run();
+
+        let harms = judge::harms(&scenario, &plain.outcome, &held.outcome);
+        let is_first_of_its_kind = harms.iter().any(|harm| !seeds_by_harm.contains_key(harm));
+        if !harms.is_empty() || count == 1 {
+            println!("seed {seed}: {harms:?} {scenario:?}");
+        }
+        if is_first_of_its_kind || count == 1 {
+            println!("without Belay: {plain}\nwith Belay: {held}");
+        }
+        for harm in harms {
+            seeds_by_harm.entry(harm).or_default().push(seed);
+        }
+    }
+
+    assert!(seeds_by_harm.is_empty(), "{seeds_by_harm:?}");
+}
