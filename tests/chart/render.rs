@@ -271,6 +271,21 @@ fn objects_without_a_namespace_are_cluster_scoped_ones() {
 }
 
 #[test]
+fn non_retrying_managers_are_rendered_unless_they_are_the_default() {
+    let table = [
+        (json!(["OpenAPI-Generator"]), None),
+        (json!([]), Some(json!([]))),
+        (json!(["Terraform"]), Some(json!(["Terraform"]))),
+    ];
+    for (managers, expected) in table {
+        let values = json!({"evictionHold": {"defaultPolicy": {"nonRetryingManagers": managers}}});
+        let config = Objects::render(&values).config();
+        let policy = &config["evictionHold"]["defaultPolicy"];
+        assert_eq!(policy.get("nonRetryingManagers"), expected.as_ref());
+    }
+}
+
+#[test]
 fn sleep_of_zero_is_rendered_and_null_is_omitted() {
     for seconds in [None, Some(json!(0)), Some(json!(5))] {
         let values = json!({"evictionHold": {"defaultPolicy": {"preStopSeconds": seconds}}});

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Expected, Namespace};
+use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::json;
 
 use super::comparison::{Capacity, seen, with_default_policy};
@@ -59,31 +60,50 @@ fn pod_on_a_cordoned_spot_instance_keeps_its_grace_period() {
     });
 }
 
+async fn start_two_members(ns: &Namespace) -> anyhow::Result<()> {
+    let mut spec: PodSpec = serde_json::from_value(json!({
+        "containers": [{"name": "db", "image": IDLE_IMAGE}],
+        "terminationGracePeriodSeconds": 1,
+    }))?;
+    ns.pin(&mut spec);
+
+    let labels = json!({"app": "db"});
+    let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {
+        "replicas": 2, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec},
+    }});
+    ns.apply(&set.to_string()).await?;
+    ns.eventually("both members are ready", SOON, async || {
+        let status = ns.get("statefulset", "db").await?["status"].take();
+        ensure!(status["readyReplicas"] == 2, "{status}");
+        Ok(())
+    })
+    .await
+}
+
 #[test]
 fn extra_pod_does_not_take_the_quota_of_a_missing_member() {
-    with_default_policy(Capacity::Ample, "quota", async |ns: &Namespace| {
-        let (web, node) = on_one_node(ns.web("web")).await?;
+    with_default_policy(Capacity::Short, "quota", async |ns: &Namespace| {
+        let node = ns.nodes(1).await?.remove(0);
+        let web = ns.web("web").grace(1).create().await?;
+        web.available(SOON).await?;
         let pod = web.only_pod().await?;
-
-        // The second member is never created, because the first one is never ready.
-        let labels = json!({"app": "db"});
-        let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {
-            "replicas": 2, "selector": {"matchLabels": labels},
-            "template": {
-                "metadata": {"labels": labels},
-                "spec": {"schedulingGates": [{"name": "example.com/wait"}], "containers": [{"name": "db", "image": IDLE_IMAGE}]},
-            },
-        }});
-        ns.apply(&set.to_string()).await?;
+        start_two_members(ns).await?;
         ns.kubectl(["create", "quota", "pods", "--hard=pods=3"])
             .ok()
             .await?;
-        let used = "--for=jsonpath={.status.used.pods}=2";
-        ns.kubectl(["wait", "quota/pods", used, "--timeout=60s"])
-            .ok()
-            .await?;
 
+        // The first member returns without a node, so the second one is not created.
         ns.cordon(&node).await?;
+        seen(ns, &web, Expected::Held).await?;
+        ns.kubectl(["delete", "pods", "db-0", "db-1"]).ok().await?;
+        ns.eventually("only the first member has returned", SOON, async || {
+            let used = ns.get("resourcequota", "pods").await?["status"]["used"]["pods"].take();
+            let members = ns.get("statefulset", "db").await?["status"]["replicas"].take();
+            ensure!(used == "2" && members == 1, "{used} {members}");
+            Ok(())
+        })
+        .await?;
+
         ns.evict(&pod.name, Expected::Held).await?;
         let hold = hold_in_phase(ns, &pod, "Released").await?;
 

@@ -252,7 +252,7 @@ impl Controller {
 
     /// Performs the checks before a handover. A check that fails does not prevent it.
     async fn preflight(&self, key: &WorkloadKey, query: &PreflightQuery) -> Preflight {
-        let client = &self.shared.client;
+        let Shared { client, index, .. } = &self.shared;
         let mut preflight = Preflight::default();
 
         if let Some(write) = &query.first_write
@@ -264,7 +264,7 @@ impl Controller {
         if let Some(sample) = &query.quota_sample {
             match self
                 .quotas
-                .reject_extra_pod(client, &key.namespace, sample)
+                .reject_extra_pod(client, index, &key.namespace, sample)
                 .await
             {
                 Ok(rejection) => preflight.quota_rejection = rejection,

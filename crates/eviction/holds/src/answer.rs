@@ -16,6 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 use crate::policy::Unsupported;
 use crate::view::{PodView, TemplateView};
 
+pub(crate) const NO_SCHEDULABLE_NODE: &str = "every node is cordoned, so no replacement pod can start; uncordon a node before the next drain";
+
 /// The response to an eviction request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -97,10 +99,10 @@ pub enum Allowed {
     LeftToBudget,
     /// Under the default policy, the workload has an available pod on a node without a removal signal.
     OtherPodAvailable,
-    /// Under the default policy, no extra pod can run: every node is cordoned, or a stalled rollout uses all of `maxSurge`.
+    /// Under the default policy, every node is cordoned, and no autoscaler is expected to add one.
     ///
     /// Belay returns a warning.
-    NoRoom(&'static str),
+    NoSchedulableNode,
     /// The Deployment `belay-controller` is scaled to zero, so no handover can start. Scale the controller up.
     ///
     /// Belay returns a warning.
@@ -155,7 +157,7 @@ impl Allowed {
             Self::NoRemovalSignal => "NoRemovalSignal",
             Self::LeftToBudget => "LeftToBudget",
             Self::OtherPodAvailable => "OtherPodAvailable",
-            Self::NoRoom(_) => "NoRoom",
+            Self::NoSchedulableNode => "NoSchedulableNode",
             Self::NoController => "NoController",
             Self::Released | Self::ReleasedUnreplaced(_) => "Released",
             Self::DeadlinePassed => "DeadlinePassed",
@@ -218,7 +220,7 @@ impl Allowed {
                      evictionHold.defaultPolicy.nonRetryingManagers"
                 ));
             }
-            Self::NoRoom(why) => *why,
+            Self::NoSchedulableNode => NO_SCHEDULABLE_NODE,
             Self::NotSynced => {
                 "the webhook's cache has not synced yet; the eviction is allowed without protection"
             }

@@ -162,6 +162,7 @@ pub(crate) fn workload<'a>(
         unreachable_nodes: BTreeSet::new(),
         budget: BudgetEffect::None,
         last_failure_at: None,
+        last_stall_at: None,
         has_schedulable_node: true,
         consent: Consent::Owner,
     }
@@ -327,6 +328,11 @@ impl Scene {
                 .iter()
                 .map(|(node, removal)| (*node, removal))
                 .collect(),
+            last_stall_at: self
+                .holds
+                .iter()
+                .filter_map(|hold| hold.status.stalled_at())
+                .max(),
             last_failure_at: self
                 .holds
                 .iter()

@@ -79,12 +79,12 @@ pub struct HandoverPolicySpec {
     #[schemars(range(min = 1, max = 100))]
     pub max_detached_pods: Option<i32>,
     /// Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
-    /// replacement pod is available. A value above 600 declares a slow startup, so a running replacement gets all of it.
+    /// replacement pod is available.
     #[serde(default = "default_readiness_deadline")]
     #[schemars(range(min = 1, max = 86400))]
     pub readiness_deadline_seconds: i32,
-    /// What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack first
-    /// reverts Belay's change to the pod template and then allows the eviction.
+    /// What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack also
+    /// reverts Belay's change to the pod template.
     #[serde(default)]
     pub on_failure: OnFailure,
     /// What Belay does if a handover makes no progress. Defaults to Release.

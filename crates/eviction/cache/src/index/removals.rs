@@ -33,6 +33,7 @@ impl State {
             is_eviction: pod.shutdown.is_evicted,
             is_node_drained: self.is_node_drained(pod),
             node_removal: self.node_removal(before),
+            had_schedulable_node: self.nodes.may_run_another(&[pod]),
         })
     }
 

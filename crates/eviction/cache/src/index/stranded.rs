@@ -101,6 +101,16 @@ impl State {
 }
 
 impl Index {
+    /// Returns whether a pod of this StatefulSet has left a node that is being removed.
+    pub fn has_evicted_member(&self, namespace: &str, stateful_set: &str) -> bool {
+        let state = self.state.read();
+        let prefix = PodKey::new(namespace, stateful_set);
+        let mut departed = state.stranded.departed.iter();
+        departed.any(|(node, prefixes)| {
+            state.node_removals.contains_key(node) && prefixes.contains(&prefix)
+        })
+    }
+
     /// Returns the creation time of the oldest unschedulable pod of another workload that replaces a pod that left the
     /// held pod's node, or another node that is being drained. Ignores pods that were created more than
     /// `OBSERVATION_LAG` before that drain started. Returns `None` if the held pod's node has no removal signal.

@@ -367,6 +367,10 @@ impl State {
             autoscaler: self.autoscalers.governing(&key),
             unreachable_nodes,
             exclusive_claim: self.exclusive_claim(deployment),
+            last_stall_at: self
+                .holds_of(&key)
+                .filter_map(|hold| hold.status.stalled_at())
+                .max(),
             last_failure_at: self
                 .holds_of(&key)
                 .filter_map(|hold| hold.status.failed_at())

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use belay_cache::index::Dirty;
+use belay_cache::index::{Dirty, Index};
 use belay_cache::subset::StatefulSetPods;
 use belay_client::call::{ApplyError, with_timeout};
 use belay_client::watch::{Sink, Watches};
@@ -15,7 +15,7 @@ use belay_scheduler::builder::{rejects_another_pod, reserve_quota};
 use k8s_openapi::api::core::v1 as core;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::runtime::watcher;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 
 /// Returns the API resource of ResourceQuotas.
@@ -85,6 +85,7 @@ impl Quotas {
     pub async fn reject_extra_pod(
         &self,
         client: &Client,
+        index: &Index,
         namespace: &str,
         sample: &str,
     ) -> Result<Option<String>, ApplyError> {
@@ -96,6 +97,9 @@ impl Quotas {
         let api = Api::<StatefulSetPods>::namespaced(client.clone(), namespace);
         let description = format!("the StatefulSets in namespace {namespace}");
         for set in with_timeout(description, api.list(&ListParams::default())).await? {
+            if !index.has_evicted_member(namespace, &set.name_any()) {
+                continue;
+            }
             let desired = set.spec.replicas.unwrap_or(1);
             let missing = desired.saturating_sub(set.status.replicas.unsigned_abs());
             reserve_quota(&mut quotas, &set.spec.template.spec, missing);

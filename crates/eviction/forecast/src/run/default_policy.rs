@@ -1,8 +1,10 @@
 //! Collects the input of the default policy's rules ([`belay_holds::handover::default_policy`]).
 
-use belay_holds::handover::default_policy::reason_to_allow;
+use belay_holds::handover::default_policy::{reason_to_allow, spot_limit};
 use belay_holds::policy::BudgetEffect;
+use belay_kube_rules::labels::AWS_SPOT;
 use belay_scheduler::drain::PodIndex;
+use jiff::SignedDuration;
 
 use super::cluster::Cluster;
 use super::pods::Stage;
@@ -36,17 +38,38 @@ pub(super) fn must_progress(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
     has_default_policy(cluster, pod) && !is_by_karpenter
 }
 
-/// Returns the second in which the pod's hold ends so that its client does not give up. Belay knows the timeout only of a
-/// client whose user name it recognizes.
-pub(super) fn patience_ends(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
-    let inventory = cluster.inventory;
-    let evictor = cluster.drain_of(pod)?.evictor;
-    let is_blocked = inventory.budget_effect(pod) == BudgetEffect::NeedsExtraPod;
-    if !has_default_policy(cluster, pod) || is_blocked || evictor.users.is_empty() {
+/// Returns the second in which the default policy ends the pod's hold, so that it does no harm.
+pub(super) fn deadline(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
+    let is_blocked = cluster.inventory.budget_effect(pod) == BudgetEffect::NeedsExtraPod;
+    if !has_default_policy(cluster, pod) || is_blocked {
         return None;
     }
 
-    let patience = evictor.patience(Some(inventory.pod(pod).grace_seconds.into()))?;
+    let limits = [patience(cluster, pod), spot_instance_limit(cluster, pod)];
+    let limit = limits.into_iter().flatten().min()?;
     let requested_at = cluster.pods[pod].held_since.unwrap_or(cluster.now);
-    Some(requested_at.saturating_add_signed(patience.as_secs()))
+    Some(requested_at.saturating_add_signed(limit.as_secs()))
+}
+
+/// Belay knows the timeout only of a client whose user name it recognizes.
+fn patience(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {
+    let evictor = cluster.drain_of(pod)?.evictor;
+    if evictor.users.is_empty() {
+        return None;
+    }
+    evictor.patience(Some(cluster.inventory.pod(pod).grace_seconds.into()))
+}
+
+fn spot_instance_limit(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {
+    let inventory = cluster.inventory;
+    let strategy = cluster.drain_of(pod)?.strategy;
+    let Stage::Bound(node) = cluster.pods[pod].stage else {
+        return None;
+    };
+
+    let is_by_autoscaler = strategy.uses_node_pools || strategy.scales_down;
+    let mut labels = AWS_SPOT.into_iter();
+    let is_spot = labels.any(|(key, value)| inventory.model.node_label(node, key) == Some(value));
+    let grace_seconds = inventory.pod(pod).grace_seconds;
+    (is_spot && !is_by_autoscaler).then(|| spot_limit(Some(grace_seconds.into())))
 }

@@ -24,15 +24,20 @@ impl Run<'_> {
 
         self.schedule(deadline, pod, EventKind::HandoverExpires);
         self.schedule_in(REJECTED_SECONDS, pod, EventKind::RejectionLasts);
-        if default_policy::patience_ends(&self.cluster, pod).is_none() {
-            holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
-        }
+
+        let is_limited = default_policy::deadline(&self.cluster, pod) == Some(deadline);
+        let limit = if is_limited {
+            deadline - self.cluster.now
+        } else {
+            limit
+        };
+        holds::check_hold_limit(&self.cluster, &mut self.recorder, pod, None, limit);
     }
 
     /// Returns when a hold with this limit expires, which is before the pod's node terminates or its client gives up.
     fn hold_deadline(&self, pod: PodIndex, limit: u64) -> u64 {
         let mut deadline = self.cluster.now + limit;
-        if let Some(second) = default_policy::patience_ends(&self.cluster, pod) {
+        if let Some(second) = default_policy::deadline(&self.cluster, pod) {
             deadline = second.clamp(self.cluster.now, deadline);
         }
         if let Some(drain) = self.cluster.drain_of(pod)

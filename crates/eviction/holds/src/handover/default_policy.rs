@@ -14,11 +14,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
 use crate::action::HoldLabels;
-use crate::answer::Allowed;
-use crate::evictors::{self, RetryLimit};
+use crate::answer::{Allowed, NO_SCHEDULABLE_NODE};
+use crate::evictors::{self, EvictionClient, RetryLimit};
 use crate::node_removal::{self, AWS_SPOT_NOTICE, NodeRemoval};
 use crate::policy::{BudgetEffect, Consent, Settings};
-use crate::view::hold::{HoldSpec, HoldView};
+use crate::view::hold::{HoldSpec, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView};
 
 /// The most of `minReadySeconds` that a handover waits for. That value paces a rollout, and many eviction clients give up
@@ -41,33 +41,21 @@ pub fn exemption(
     if settings.is_default_policy() && !workload.has_removal_signal(pod) {
         return Some(Allowed::NoRemovalSignal);
     }
-    exemption_in_drain(workload, settings, pod, now).or_else(|| {
-        let is_optional =
-            settings.is_default_policy() && workload.budget != BudgetEffect::NeedsExtraPod;
-        let why = lack_of_room(workload, pod, now).filter(|_| is_optional)?;
-        Some(Allowed::NoRoom(why))
-    })
-}
+    if let Some(reason) = exemption_in_drain(workload, settings, pod, now) {
+        return Some(reason);
+    }
 
-/// Returns why the cache shows that no extra pod can run.
-fn lack_of_room(workload: &Workload<'_>, pod: &PodView, now: Timestamp) -> Option<&'static str> {
+    let is_optional =
+        settings.is_default_policy() && workload.budget != BudgetEffect::NeedsExtraPod;
     let can_add_node = workload
         .removal_of(pod)
         .is_some_and(|removal| removal.is_by_autoscaler() || removal.traits.is_in_node_group);
-    if !workload.has_schedulable_node && !can_add_node {
-        return Some("every node is cordoned, so no replacement pod can start; uncordon a node");
-    }
-
-    if exceeds_max_surge(workload) && workload.has_stalled_rollout(pod, now) {
-        return Some(
-            "a stalled rollout uses all of maxSurge, so Belay adds no pod; fix or undo it",
-        );
-    }
-    None
+    (is_optional && !workload.has_schedulable_node && !can_add_node)
+        .then_some(Allowed::NoSchedulableNode)
 }
 
 /// Returns the reason to allow an eviction whose client would give up at the first denial. A known user name takes
-/// precedence over the field manager of the node's cordon.
+/// precedence over the field manager of the node's cordon, and so does an autoscaler's taint.
 pub fn client_without_retries(
     settings: &Settings,
     user: &str,
@@ -77,22 +65,24 @@ pub fn client_without_retries(
         return (client.limit == RetryLimit::Once).then_some(Allowed::IgnoredEvictor);
     }
 
-    let manager = removal?.traits.cordon_manager.as_deref()?;
+    let removal = removal.filter(|removal| !removal.is_by_autoscaler())?;
+    let manager = removal.traits.cordon_manager.as_deref()?;
     let mut managers = settings.non_retrying_managers.iter();
     managers
         .any(|listed| listed == manager)
         .then(|| Allowed::IgnoredCordon(manager.into()))
 }
 
-/// Explains an [`exemption`] in the status of a hold.
-pub(super) fn describe(exemption: &Allowed) -> String {
+/// Returns how a hold ends that has an [`exemption`]. After `NotNeeded`, the webhook holds the pod again if the reason no
+/// longer applies.
+pub(super) fn end_of_hold(exemption: &Allowed) -> (Outcome, &'static str) {
     let why = match exemption {
+        Allowed::NoSchedulableNode => return (Outcome::Failed, NO_SCHEDULABLE_NODE),
         Allowed::NoRemovalSignal => "the pod's node has no removal signal",
         Allowed::LeftToBudget => "a PodDisruptionBudget protects the last pod",
-        Allowed::NoRoom(why) => why,
         _ => "another pod is available on a node that is not being removed",
     };
-    why.to_owned()
+    (Outcome::NotNeeded, why)
 }
 
 /// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
@@ -106,16 +96,21 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     let patience = hold.client().and_then(|it| it.patience(grace_period));
     let gives_up_at = patience.and_then(|patience| hold.requested_at.checked_add(patience).ok());
 
-    let time_to_stop = node_removal::time_to_stop(grace_period);
-    let stops_at = assumed_interruption(workload, hold)
-        .and_then(|interrupted_at| interrupted_at.checked_sub(time_to_stop).ok());
+    let stops_at = assumed_notice(workload, hold)
+        .and_then(|noticed_at| noticed_at.checked_add(spot_limit(grace_period)).ok());
 
     node_removal::earlier(gives_up_at, stops_at)
 }
 
-/// Returns when a cordoned Spot instance on AWS terminates, if its drain is an interruption. An EKS managed node group
+/// Returns how long after an interruption's notice a pod can be held, so that its client evicts it in time to stop.
+pub fn spot_limit(grace_period_seconds: Option<i64>) -> SignedDuration {
+    let retry = SignedDuration::from_secs(EvictionClient::default().strategy.retry_seconds.into());
+    AWS_SPOT_NOTICE - node_removal::time_to_stop(grace_period_seconds) - retry
+}
+
+/// Returns when a cordoned Spot instance on AWS got its notice, if its drain is an interruption. An EKS managed node group
 /// drains for an interruption and for an update in the same way.
-fn assumed_interruption(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
+fn assumed_notice(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
     let removal = workload.node_removals.get(&*hold.victim_node)?;
     if !removal.traits.is_aws_spot || !removal.only_cordoned {
         return None;
@@ -124,12 +119,11 @@ fn assumed_interruption(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Time
     // A node that has outlived one notice period was not cordoned for an interruption, but can be drained for one.
     let since_cordon = hold.requested_at.duration_since(removal.since);
     let is_recent = (SignedDuration::ZERO..AWS_SPOT_NOTICE).contains(&since_cordon);
-    let noticed_at = if is_recent {
+    Some(if is_recent {
         removal.since
     } else {
         hold.requested_at
-    };
-    noticed_at.checked_add(AWS_SPOT_NOTICE).ok()
+    })
 }
 
 /// Like [`exemption`], but assumes that the pod's node is being drained.
@@ -209,12 +203,8 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
 
 /// Returns whether no pod may be added, because it would exceed `maxSurge`.
 pub(super) fn lacks_surge_capacity(workload: &Workload<'_>) -> bool {
-    must_do_no_harm(workload) && exceeds_max_surge(workload)
-}
-
-fn exceeds_max_surge(workload: &Workload<'_>) -> bool {
     let deployment = workload.deployment;
     let replicas = deployment.replicas.unsigned_abs();
     let limit = replicas.saturating_add(deployment.strategy.max_surge_pods(replicas));
-    workload.active_pods().count() >= limit as usize
+    must_do_no_harm(workload) && workload.active_pods().count() >= limit as usize
 }

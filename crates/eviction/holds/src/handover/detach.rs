@@ -224,7 +224,7 @@ pub(super) struct Detach<'a> {
     workload: &'a Workload<'a>,
     settings: &'a Settings,
     /// False after the policy has switched to another method.
-    may_detach: bool,
+    is_enabled: bool,
     /// The held pods that this reconcile has found a replacement for.
     replaced: Vec<&'a PodView>,
     /// Those of them that it removes from their Services.
@@ -298,7 +298,7 @@ impl<'a> Detach<'a> {
             input,
             workload,
             settings,
-            may_detach,
+            is_enabled: may_detach,
             replaced: Vec::new(),
             made_unready: Vec::new(),
         }
@@ -380,7 +380,7 @@ impl<'a> Detach<'a> {
 
     /// Returns how many more pods can be detached now.
     fn free_slots(&self) -> usize {
-        let can_detach = self.may_detach
+        let can_detach = self.is_enabled
             && self.workload.supported(self.settings).is_ok()
             && !default_policy::lacks_surge_capacity(self.workload);
         if !can_detach {
@@ -398,6 +398,9 @@ impl<'a> Detach<'a> {
     fn detach(&self, mut open: OpenHold<'_>) -> Vec<Action> {
         let hold = open.hold;
         open.status.restarted_at = None;
+        if open.status.from_revision.take().is_some() {
+            open.status.reverted_at = None;
+        }
         if was_returned(hold, open.victim) {
             open.status.reverted_at.get_or_insert(self.input.now);
         }
@@ -458,7 +461,8 @@ fn count_siblings(pods: &[&PodView], victim: &PodView) -> usize {
         .count()
 }
 
-/// Returns whether the pod was detached during this hold, and no longer is.
+/// Returns whether the pod was detached during this hold, and no longer is. The hold can have started with a restart.
 fn was_returned(hold: &HoldView, victim: &PodView) -> bool {
-    hold.status.restarted_at.is_some() && !victim.is_detached()
+    let status = &hold.status;
+    status.restarted_at.is_some() && status.from_revision.is_none() && !victim.is_detached()
 }

@@ -1,7 +1,8 @@
 //! The life cycle of a handover's hold. It is the same for every method.
 //!
 //! [`LifeCycle::next`] decides what becomes of each open hold. The writes follow from that decision: a release is one
-//! status update, and the method starts or continues the handovers of the other holds. `docs/concepts/hold-rules.md` states the
+//! status update, and the method starts or continues the handovers of the other holds. Only Scale also releases holds, after
+//! the write to its surge record that must come first. `docs/concepts/hold-rules.md` states the
 //! rules for users.
 
 use jiff::{SignedDuration, Timestamp};
@@ -252,11 +253,11 @@ impl<'a> LifeCycle<'a> {
             return None;
         }
 
-        // After this outcome, the webhook holds the pod again if the reason no longer applies.
         if let Some(reason) =
             default_policy::exemption(self.workload, self.settings, victim, self.input.now)
         {
-            return Some((Outcome::NotNeeded, default_policy::describe(&reason)));
+            let (outcome, why) = default_policy::end_of_hold(&reason);
+            return Some((outcome, why.to_owned()));
         }
 
         let harm = preflight::harm(self.input, self.workload, self.settings, hold, victim)?;

@@ -95,7 +95,9 @@ pub(super) fn record(settings: &Settings, hold: &mut Cow<'_, HoldView>) {
     if hold.status.method != Some(settings.mode) {
         let status = &mut hold.to_mut().status;
         status.method = Some(settings.mode);
-        status.method_reason = settings.method_reason().to_owned();
+        settings
+            .method_reason()
+            .clone_into(&mut status.method_reason);
     }
 }
 

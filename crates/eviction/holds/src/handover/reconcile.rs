@@ -112,12 +112,14 @@ fn maintain_objects(input: &Input<'_>, plan: &mut Plan) {
     }
 }
 
-/// Stores what [`current_holds`] has changed, for the open holds that the plan does not write anyway.
+/// Stores a changed deadline or method, for the open holds that the plan does not write anyway.
 fn persist_holds(input: &Input<'_>, stored: &Input<'_>, plan: &mut Plan) {
     for hold in input.open_holds() {
-        let is_stored = stored
-            .open_holds()
-            .any(|stored| stored.uid == hold.uid && stored.status == hold.status);
+        let is_stored = stored.open_holds().any(|stored| {
+            stored.uid == hold.uid
+                && stored.status.deadline == hold.status.deadline
+                && stored.status.method == hold.status.method
+        });
         if !is_stored && !plan.writes_hold(hold) {
             plan.add(vec![Action::UpdateHold {
                 hold: hold.object(),

@@ -136,7 +136,7 @@ fn with_node_removal_canceled(status: &HoldStatus, now: Timestamp) -> HoldStatus
 }
 
 /// Archives or deletes a completed hold when that is due. The hold is kept while its pod's drain continues, because it
-/// records the release, and while it corrects the estimate of a startup.
+/// records the release, and while the default policy needs it to estimate a startup.
 fn delete_after_ttl(
     input: &Input<'_>,
     hold: &HoldView,
@@ -146,7 +146,8 @@ fn delete_after_ttl(
     if victim.is_some() && !is_drain_over(input, hold, plan) {
         return Vec::new();
     }
-    if let Some(workload) = input.workload
+    if let Some((workload, settings)) = input.protected_workload()
+        && settings.is_default_policy()
         && startup::depends_on(workload, hold)
     {
         return Vec::new();

@@ -58,6 +58,8 @@ pub struct Workload<'a> {
     pub budget: BudgetEffect,
     /// When the latest of its cached holds failed.
     pub last_failure_at: Option<Timestamp>,
+    /// When the latest of them was given up before its deadline.
+    pub last_stall_at: Option<Timestamp>,
     /// False only if every node that could run its pods is known to be cordoned.
     pub has_schedulable_node: bool,
     /// Who requested its handovers. [`Self::under`] sets this.

@@ -63,8 +63,9 @@ fn observed(workload: &Workload<'_>, pod: &PodView) -> Option<SignedDuration> {
         return None;
     };
 
+    // A deadline can end a hold in the middle of an ordinary startup, which shows no lock.
     let after_failure = workload
-        .last_failure_at
+        .last_stall_at
         .and_then(|failed_at| time_to_ready_after(pod, failed_at));
     Some(after_failure.unwrap_or(SignedDuration::from_secs(seconds.into())))
 }

@@ -46,6 +46,8 @@ pub struct PodRemoval {
     pub is_node_drained: bool,
     /// The signals of the pod's node. The workload no longer has them once the pod is gone.
     pub node_removal: Option<NodeRemoval>,
+    /// A node can be uncordoned before the removal is checked.
+    pub had_schedulable_node: bool,
 }
 
 /// The result of [`check`].
@@ -141,7 +143,7 @@ fn cause_of_removal(
         Answer::Allow(Allowed::DeadlinePassed) => {
             Some((Outcome::Expired.as_str(), too_late.to_owned()))
         }
-        Answer::Allow(skipped @ (Allowed::IgnoredCordon(_) | Allowed::NoRoom(_))) => {
+        Answer::Allow(skipped @ (Allowed::IgnoredCordon(_) | Allowed::NoSchedulableNode)) => {
             Some((SKIPPED, skipped.why_unprotected()?))
         }
         Answer::Allow(_) if hold.is_none() => None,
@@ -190,6 +192,7 @@ fn replay(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> Answer {
             .as_deref()
             .zip(removal.node_removal.as_ref());
         workload.node_removals.extend(signals);
+        workload.has_schedulable_node &= removal.had_schedulable_node;
     }
     let facts = Facts {
         victim: Some(&removal.pod),

@@ -328,6 +328,11 @@ impl ClusterState {
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             budget: BudgetEffect::None,
+            last_stall_at: self
+                .holds
+                .iter()
+                .filter_map(|hold| hold.status.stalled_at())
+                .max(),
             last_failure_at: self
                 .holds
                 .iter()

@@ -360,6 +360,14 @@ impl HoldStatus {
         }
     }
 
+    /// Returns when the hold was given up before its deadline.
+    pub fn stalled_at(&self) -> Option<Timestamp> {
+        match self.outcome {
+            Some(Outcome::Failed) => self.released_at,
+            _ => None,
+        }
+    }
+
     /// Returns the status of an active hold that is waiting for what `message` describes.
     pub(crate) fn waiting(
         &self,

@@ -23,6 +23,7 @@ pub enum Startup {
 
 /// The state of a pod that is not ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Starting {
     /// When the pod last advanced: it was created or scheduled, an init container completed, or a container started
     /// that is not in a crash loop.

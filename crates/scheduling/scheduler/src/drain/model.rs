@@ -153,6 +153,13 @@ impl DrainModel {
         self.surge_nodes.get(&node).copied()
     }
 
+    pub fn node_label(&self, node: NodeIndex, key: &str) -> Option<&str> {
+        let key = self.cluster.names.find(key)?;
+        let mut labels = self.cluster.nodes[node.id()].labels.iter();
+        let (_, value) = labels.find(|(name, _)| *name == key)?;
+        Some(self.cluster.text(*value))
+    }
+
     /// Returns the zone of a node of the input.
     pub fn zone(&self, node: NodeIndex) -> Option<&str> {
         self.zones.get(&node.id()).map(String::as_str)

@@ -92,33 +92,6 @@ fn only_a_sleep_in_every_serving_container_delays_the_stop() {
 }
 
 #[test]
-fn identifies_the_tool_that_manages_a_deployment() {
-    let owner = json!({"apiVersion": "example.com/v1", "kind": "App", "name": "a", "uid": "a", "controller": true});
-    let table = [
-        (
-            json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "app.kubernetes.io/instance": "web"}}),
-            None,
-        ),
-        (
-            json!({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}),
-            Some("Argo CD"),
-        ),
-        (
-            json!({"labels": {"helm.toolkit.fluxcd.io/name": "web"}}),
-            Some("Flux"),
-        ),
-        (json!({"ownerReferences": [owner]}), Some("an operator")),
-    ];
-    for (metadata, expected) in table {
-        assert_eq!(
-            project(&metadata, &json!({})).manager,
-            expected,
-            "{metadata}"
-        );
-    }
-}
-
-#[test]
 fn self_affinity_selects_the_templates_labels_on_the_same_node() {
     let (own, other) = (
         json!({"matchLabels": {"group": "a"}}),

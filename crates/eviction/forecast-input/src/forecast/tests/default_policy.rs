@@ -78,3 +78,52 @@ fn default_policy_is_suggested_only_if_its_simulation_prevents_the_outage() {
         );
     }
 }
+
+#[test]
+fn default_policy_cannot_save_a_pod_whose_deadline_precedes_its_startup() {
+    struct Case {
+        client: &'static str,
+        capacity_type: &'static str,
+        expected: bool,
+    }
+    let table = [
+        Case {
+            client: "kubectl",
+            capacity_type: "ON_DEMAND",
+            expected: true,
+        },
+        Case {
+            client: "kubectl",
+            capacity_type: "SPOT",
+            expected: false,
+        },
+        Case {
+            client: "cluster-autoscaler",
+            capacity_type: "ON_DEMAND",
+            expected: false,
+        },
+    ];
+
+    for case in table {
+        let mut objects = web(&json!({"replicas": 1}), None);
+        objects[0]["status"]["conditions"][0]["lastTransitionTime"] = json!("2026-01-01T00:01:40Z");
+        let mut drained = ready_node("node-1");
+        drained["metadata"]["labels"]["eks.amazonaws.com/capacityType"] = json!(case.capacity_type);
+        objects.extend([drained, ready_node("node-2")]);
+        let query = Query::Drain(Drain {
+            nodes: NodeSelection::Named(vec!["node-1".into()]),
+            ..drain_by(case.client)
+        });
+
+        let findings = forecast_of(cluster(&objects), &query).findings;
+        let outage = findings
+            .iter()
+            .find(|finding| finding.reason == FindingReason::NoReplicaLeft)
+            .unwrap();
+        assert_eq!(
+            outage.impact.is_preventable_by_default, case.expected,
+            "{} {}",
+            case.client, case.capacity_type
+        );
+    }
+}

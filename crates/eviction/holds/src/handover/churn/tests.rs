@@ -69,7 +69,7 @@ fn only_the_third_handover_of_a_cycle_is_skipped() {
             it.holds[0].spec.tainted_by = Some(&crate::evictors::KARPENTER);
         }),
         started("leases work", |it| {
-            it.preflight = Some(Preflight::default())
+            it.preflight = Some(Preflight::default());
         }),
         started("the first handover", |it| it.holds.truncate(1)),
         started("the second handover", |it| it.holds.truncate(2)),

@@ -196,6 +196,25 @@ fn time_that_a_leader_waited_for_its_lock_is_no_startup() {
 }
 
 #[test]
+fn only_a_stall_shows_that_the_last_replacement_waited_for_a_lock() {
+    for (outcome, expected) in [(Outcome::Failed, 60), (Outcome::Expired, 200)] {
+        let mut scene = drained(1);
+        scene.victim().startup = Startup::Took(100);
+        scene.victim().ready_since = Some(after(-990));
+
+        let mut earlier = crate::testing::hold("earlier", OLD);
+        earlier.spec.requested_at = after(-1090);
+        earlier.status = earlier
+            .status
+            .released(outcome, String::new(), after(-1000));
+        scene.holds.push(earlier);
+
+        let released = released_after(scene, |_| {}, Outlook::default());
+        assert_eq!(released, Some(expected), "{outcome:?}");
+    }
+}
+
+#[test]
 fn probes_show_the_startup_of_a_pod_that_was_unready_since() {
     let scene = drained(1).with(|scene| {
         scene.victim().startup = Startup::Took(7200);

@@ -22,6 +22,7 @@ fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
         is_eviction: true,
         is_node_drained: true,
         node_removal: Some(cordoned_long_ago()),
+        had_schedulable_node: true,
     };
     let mut case = Case {
         scene,
@@ -134,7 +135,7 @@ fn outcome_of_the_hold_decides() {
 
 #[test]
 fn eviction_without_a_hold_is_reported_only_if_the_webhook_would_have_denied_it() {
-    let table: [Row; 12] = [
+    let table: [Row; 13] = [
         ("protected", |_| {}, BYPASSED),
         (
             "the node's deadline had passed",
@@ -145,6 +146,14 @@ fn eviction_without_a_hold_is_reported_only_if_the_webhook_would_have_denied_it(
             "the node's deadline left time",
             |case| node(case).deadline = Some(after(1)),
             BYPASSED,
+        ),
+        (
+            "every node was cordoned",
+            |case| {
+                case.scene.settings().consent = Consent::Default;
+                case.removal.had_schedulable_node = false;
+            },
+            SKIPPED,
         ),
         (
             "the client does not retry",

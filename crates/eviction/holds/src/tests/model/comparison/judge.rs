@@ -41,7 +41,7 @@ pub(super) fn harms(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Vec
 
     harms.extend(compare_outages(scenario, plain, held));
     let tolerance = tolerance(scenario);
-    if held.lost_shutdown > plain.lost_shutdown + tolerance {
+    if held.lost_shutdown > plain.lost_shutdown + cache_lag(scenario) {
         harms.push(Harm::ShorterShutdown);
     }
 
@@ -97,10 +97,23 @@ fn replacements(scenario: &Scenario) -> i64 {
     if scenario.concurrent.is_some() { 2 } else { 1 }
 }
 
-/// Returns one retry interval, and the lag of the caches that show the hold, its replacement and each release.
 fn tolerance(scenario: &Scenario) -> i64 {
+    scenario.client.retry_interval() + cache_lag(scenario)
+}
+
+/// Returns the lag of the caches that show the hold, its replacement and each release.
+fn cache_lag(scenario: &Scenario) -> i64 {
     let steps = 2 + i64::from(scenario.workload.replicas);
-    scenario.client.retry_interval() + steps * i64::from(scenario.lag)
+    steps * i64::from(scenario.lag)
+}
+
+/// Returns how long a replacement can wait for an autoscaler.
+fn launch(scenario: &Scenario) -> i64 {
+    if scenario.client.is_autoscaler() && scenario.capacity != Capacity::Plenty {
+        LAUNCH
+    } else {
+        0
+    }
 }
 
 /// Returns how long a new pod is expected to need: twice its startup, if anything shows that.
@@ -143,25 +156,23 @@ fn longest_hold(scenario: &Scenario) -> i64 {
         return replacements(scenario) * TIMEOUT;
     }
 
-    let launch = if scenario.client.is_autoscaler() {
-        LAUNCH
-    } else {
-        0
-    };
-    launch + hold_duration(scenario, WITHOUT_PROGRESS)
+    launch(scenario) + hold_duration(scenario, WITHOUT_PROGRESS)
 }
 
 /// Returns whether Belay supports the workload, its client retries, and its replacement can start before the deadline.
 fn can_be_saved(scenario: &Scenario) -> bool {
     let is_supported = scenario.method != Some(Mode::Restart) || scenario.workload.replicas == 1;
-    let has_room = scenario.capacity == Capacity::Plenty && scenario.spare_quota != Some(0);
+    let gets_node = scenario.capacity == Capacity::Plenty || scenario.client.is_autoscaler();
+    let has_room = gets_node && scenario.spare_quota != Some(0);
     let is_healthy = !scenario.startup.crashes
         && scenario.change() != Some(Change::FailingRollout)
         && scenario.neighbor.is_none_or(|it| !it.is_dependency);
 
+    // Nothing shows the startup of a pod that has flapped, unless a probe declares it.
     let startup = scenario.startup.seconds;
     let is_expected = expected_startup(scenario).is_some() || startup < STRANDED;
-    let needed = replacements(scenario) * (startup + overlap(scenario) + tolerance(scenario));
+    let needed = launch(scenario)
+        + replacements(scenario) * (startup + overlap(scenario) + tolerance(scenario));
 
     is_supported
         && has_room
