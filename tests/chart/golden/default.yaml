@@ -226,7 +226,7 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Reports in a policy's status that a quota has no room for the replacement pod.
+  # Shows whether a quota has room for the replacement pod.
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [list, watch]

@@ -263,7 +263,7 @@ spec:
               methodReason:
                 description: |-
                   Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, Preferred,
-                  ReplicaCount, ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that Restart or Scale is
+                  ReplicaCount, WriteRejected, or the reason that Restart or Scale is
                   unsupported, such as Paused.
                 nullable: true
                 type: string

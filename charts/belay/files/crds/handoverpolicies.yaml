@@ -99,8 +99,8 @@ spec:
               onFailure:
                 default: Release
                 description: |-
-                  What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack first
-                  reverts Belay's change to the pod template and then allows the eviction.
+                  What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack also
+                  reverts Belay's change to the pod template.
                 enum:
                 - Release
                 - RollBack
@@ -119,7 +119,7 @@ spec:
                 default: 600
                 description: |-
                   Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
-                  replacement pod is available. A value above 600 declares a slow startup, so a running replacement gets all of it.
+                  replacement pod is available.
                 format: int32
                 maximum: 86400.0
                 minimum: 1.0

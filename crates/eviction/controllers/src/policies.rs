@@ -324,7 +324,7 @@ impl Controller {
     }
 
     /// Returns why a quota would reject the replacement pod, for the workloads that a policy selects. Skips workloads
-    /// that have no [sample pod](policy_status::quota_sample).
+    /// that have no [sample pod](belay_holds::handover::preflight::quota_sample).
     async fn quota_rejections(
         &self,
         namespace: &str,

@@ -12,6 +12,7 @@ pub mod default_policy;
 pub mod detach;
 pub mod do_not_disrupt;
 pub mod drain_command;
+pub mod dry_run;
 pub mod endpoint_removal;
 mod frozen;
 mod held;

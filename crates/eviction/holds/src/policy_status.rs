@@ -34,19 +34,17 @@
 
 pub mod evidence;
 mod outage;
-pub mod trial;
 
 use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 
 pub use self::outage::{Outage, Reachability};
-use crate::handover::Workload;
 use crate::policy::{
     self, AutoReason, BudgetEffect, Mode, PolicyView, Protection, Settings, Source, Trigger,
     Unsupported,
 };
 use crate::view::hold::{HoldView, Outcome};
-use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy, TemplateView};
+use crate::view::{AutoscalerView, DeploymentView, Strategy, TemplateView};
 
 /// Maximum number of Deployments that a message lists. The rest are counted.
 const MAX_LISTED: usize = 5;
@@ -99,7 +97,7 @@ pub struct Target<'a> {
     pub budget: BudgetEffect,
     /// The properties of the Deployment's pods.
     pub template: TemplateView,
-    /// Why a ResourceQuota would reject another pod like the [`quota_sample`].
+    /// Why a ResourceQuota would reject another pod like the [`quota_sample`](crate::handover::preflight::quota_sample).
     pub quota_rejection: Option<&'a str>,
     /// The name of a busy rule that selects one of the Deployment's pods.
     pub busy_rule: Option<&'a str>,
@@ -249,27 +247,6 @@ impl Target<'_> {
             None => self.deployment.replicas,
         }
     }
-}
-
-/// Returns the pod whose quota a handover needs a second time. Returns `None` if a handover needs no extra pod, or if the
-/// workload has an extra pod now, whose quota is about to be freed.
-pub fn quota_sample<'a>(workload: &Workload<'a>) -> Option<&'a PodView> {
-    let pods = workload
-        .pods
-        .iter()
-        .filter(|pod| !pod.is_finished())
-        .count();
-    let deployment = workload.deployment;
-    let is_surged = deployment.surge.is_some() || deployment.autoscaler_surge.is_some();
-    let has_extra_pod =
-        is_surged || usize::try_from(deployment.replicas).is_ok_and(|replicas| pods > replicas);
-    if deployment.strategy == Strategy::Recreate || has_extra_pod {
-        return None;
-    }
-
-    workload
-        .active_pods()
-        .min_by_key(|pod| (pod.created_at, &pod.name))
 }
 
 /// Returns the conditions `TargetSupported`, `ZeroDowntimeUpdateStrategy` and `Protected`, in that order.

@@ -13,7 +13,7 @@ use belay_cache::held_pod;
 use belay_client::call::{ApplyError, FIELD_MANAGER, patch_params_for, with_timeout};
 
 impl Applier {
-    /// Sends an action from [`belay_holds::policy_status::trial`] through authorization and admission, without storing
+    /// Sends an action from [`belay_holds::handover::dry_run`] through authorization and admission, without storing
     /// it. An action other than `PatchTemplate`, `Surge` or `MarkPod` is rejected without a request.
     pub async fn dry_run(&self, action: &Action) -> Result<(), ApplyError> {
         let result = match action {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use belay_busy_rules::Rule;
 use belay_config::DefaultPolicy;
-use belay_holds::handover::{Workload, last_pod};
+use belay_holds::handover::{Workload, last_pod, preflight};
 use belay_holds::hold::Facts;
 use belay_holds::policy::{
     BudgetEffect, Consent, PolicyView, Protection, Trigger, evictor_matches, protection,
@@ -567,7 +567,7 @@ impl Index {
         let state = self.state.read();
         let deployment = state.deployment(key)?;
         let workload = state.workload(deployment);
-        policy_status::quota_sample(&workload).map(|pod| Arc::clone(&pod.name))
+        preflight::quota_sample(&workload).map(|pod| Arc::clone(&pod.name))
     }
 
     /// Returns the strategy of a new pod's workload, if Belay would hold this eviction client's evictions of its pods.

@@ -8,9 +8,9 @@ use belay_cache::index::WorkloadKey;
 use belay_client::call::ApplyError;
 use belay_client::clock::Clock;
 use belay_holds::action::Action;
+use belay_holds::handover::dry_run;
 use belay_holds::policy::Mode;
 use belay_holds::policy_status::evidence::Writes;
-use belay_holds::policy_status::trial;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -95,7 +95,7 @@ fn protected_workloads(shared: &Shared, namespace: &str) -> Vec<(Box<str>, Subje
                 autoscaler_uid: workload
                     .autoscaler
                     .map(|autoscaler| autoscaler.object.uid.clone()),
-                methods: trial::methods(workload, &protection.settings),
+                methods: dry_run::methods(workload, &protection.settings),
                 protection,
             };
             (WorkloadKey::for_workload(deployment).name, subject)
@@ -114,13 +114,14 @@ fn writes_to_try(
     shared
         .index
         .with_deployment(key, default, |_, workload, holds| {
-            if trial::is_in_handover(workload, &holds) {
+            if dry_run::is_in_handover(workload, &holds) {
                 return None;
             }
 
             let mut writes = Vec::new();
             for &mode in &subject.methods {
-                let write = trial::first_write(workload, &subject.protection.settings, mode, now)?;
+                let write =
+                    dry_run::first_write(workload, &subject.protection.settings, mode, now)?;
                 writes.push((mode, write));
             }
             Some(writes)

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_forecast::{PlannedHandover, WorkloadId};
 use belay_holds::action::Action;
+use belay_holds::handover::dry_run::first_write;
 use belay_holds::handover::plan::{Plan, Trial, TrialQuery, TrialResult};
 use belay_holds::handover::{Workload, drain_command};
 use belay_holds::policy::Mode;
-use belay_holds::policy_status::trial::first_write;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{ObjectRef, STALL_WAIT};
 use jiff::{SignedDuration, Timestamp};

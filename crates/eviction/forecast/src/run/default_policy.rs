@@ -1,6 +1,6 @@
 //! Collects the input of the default policy's rules ([`belay_holds::handover::default_policy`]).
 
-use belay_holds::handover::default_policy::{reason_to_allow, spot_limit};
+use belay_holds::handover::default_policy::{patience, reason_to_allow, spot_limit};
 use belay_holds::policy::BudgetEffect;
 use belay_kube_rules::labels::AWS_SPOT;
 use belay_scheduler::drain::PodIndex;
@@ -45,19 +45,25 @@ pub(super) fn deadline(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
         return None;
     }
 
-    let limits = [patience(cluster, pod), spot_instance_limit(cluster, pod)];
+    let limits = [
+        client_limit(cluster, pod),
+        spot_instance_limit(cluster, pod),
+    ];
     let limit = limits.into_iter().flatten().min()?;
     let requested_at = cluster.pods[pod].held_since.unwrap_or(cluster.now);
     Some(requested_at.saturating_add_signed(limit.as_secs()))
 }
 
 /// Belay knows the timeout only of a client whose user name it recognizes.
-fn patience(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {
+fn client_limit(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {
     let evictor = cluster.drain_of(pod)?.evictor;
     if evictor.users.is_empty() {
         return None;
     }
-    evictor.patience(Some(cluster.inventory.pod(pod).grace_seconds.into()))
+    patience(
+        evictor,
+        Some(cluster.inventory.pod(pod).grace_seconds.into()),
+    )
 }
 
 fn spot_instance_limit(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {

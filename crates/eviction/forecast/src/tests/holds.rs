@@ -124,11 +124,11 @@ fn handovers_bypass_the_budget_and_respect_the_surge() {
 }
 
 #[test]
-fn last_pod_without_a_node_waits_only_for_a_cordoned_node_or_a_raised_deadline() {
+fn last_pod_without_a_node_waits_only_for_a_cordoned_node() {
     for (nodes, limit_seconds, evicted) in [
         (&["n1"][..], 600, 60),
         (&["n1", "n2"], 600, 600),
-        (&["n1"], 900, 900),
+        (&["n1"], 900, 60),
     ] {
         let forecast = protect(
             Cluster::new(nodes.len()).web(&[1]),
@@ -147,8 +147,8 @@ fn last_pod_without_a_node_waits_only_for_a_cordoned_node_or_a_raised_deadline()
 }
 
 #[test]
-fn handover_without_a_node_ends_sooner_if_another_pod_is_available() {
-    for (ends_if_blocked, first, last) in [(true, 30, 60), (false, 600, 600)] {
+fn handovers_without_a_node_end_after_a_minute_unless_the_policy_waits() {
+    for (ends_if_blocked, evicted) in [(true, 60), (false, 600)] {
         let forecast = protect(
             Cluster::new(1).web(&[1, 1]),
             HandoverFacts {
@@ -157,10 +157,7 @@ fn handover_without_a_node_ends_sooner_if_another_pod_is_available() {
             },
         )
         .drain(&["n1"]);
-        assert_eq!(
-            rows(&forecast),
-            [(Pending, Some(first), None), (Pending, Some(last), None)]
-        );
+        assert_eq!(rows(&forecast), [(Pending, Some(evicted), None); 2]);
     }
 }
 
@@ -461,7 +458,7 @@ fn only_the_policy_keeps_a_hold_whose_own_pods_exclude_every_node() {
             pods: &[1, 3],
             drained: &["n1"],
             handover: SCALE,
-            evicted: 30,
+            evicted: 60,
         },
         Case {
             name: "onBlocked",

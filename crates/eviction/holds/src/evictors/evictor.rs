@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use belay_kube_rules::IntOrPercent;
 use belay_kube_rules::eviction::ClientRules;
-use jiff::SignedDuration;
 
 use crate::client_order::ClientOrder;
-use crate::node_removal::time_to_stop;
 
 /// An eviction client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,20 +179,6 @@ impl RetryLimit {
 }
 
 impl Evictor {
-    /// Returns how long a pod can be held so that the client still succeeds, or `None` if it has no known timeout.
-    pub fn patience(&self, grace_period_seconds: Option<i64>) -> Option<SignedDuration> {
-        let RetryLimit::Fixed { limit, .. } = self.limit else {
-            return None;
-        };
-
-        // Even a client that does not wait for the pod to stop needs time for its next request.
-        let limits_only_evictions = self
-            .forecast
-            .is_some_and(|it| it.max_grace_seconds.is_some());
-        let reserved = time_to_stop(grace_period_seconds.filter(|_| !limits_only_evictions));
-        SignedDuration::try_from(limit).ok()?.checked_sub(reserved)
-    }
-
     /// Returns whether the client is known to give up before `wait` has elapsed.
     pub fn gives_up_before(&self, wait: Duration) -> bool {
         self.limit.at_most().is_some_and(|limit| limit < wait)

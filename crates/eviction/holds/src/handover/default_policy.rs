@@ -10,12 +10,13 @@
 #[cfg(test)]
 mod tests;
 
+use belay_kube_rules::duration::DEFAULT_GRACE_PERIOD;
 use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
 use crate::action::HoldLabels;
 use crate::answer::{Allowed, NO_SCHEDULABLE_NODE};
-use crate::evictors::{self, EvictionClient, RetryLimit};
+use crate::evictors::{self, EvictionClient, Evictor, RetryLimit};
 use crate::node_removal::{self, AWS_SPOT_NOTICE, NodeRemoval};
 use crate::policy::{BudgetEffect, Consent, Settings};
 use crate::view::hold::{HoldSpec, HoldView, Outcome};
@@ -93,13 +94,31 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     }
     let grace_period = workload.deployment.template.grace_period_seconds;
 
-    let patience = hold.client().and_then(|it| it.patience(grace_period));
+    let patience = hold.client().and_then(|it| patience(it, grace_period));
     let gives_up_at = patience.and_then(|patience| hold.requested_at.checked_add(patience).ok());
 
     let stops_at = assumed_notice(workload, hold)
         .and_then(|noticed_at| noticed_at.checked_add(spot_limit(grace_period)).ok());
 
     node_removal::earlier(gives_up_at, stops_at)
+}
+
+/// Returns how long a pod can be held so that its client still succeeds, or `None` if that has no known timeout.
+pub fn patience(client: &Evictor, grace_period_seconds: Option<i64>) -> Option<SignedDuration> {
+    let RetryLimit::Fixed { limit, .. } = client.limit else {
+        return None;
+    };
+
+    // Even a client that does not wait for the pod to stop needs time for its next request.
+    let limits_only_evictions = client
+        .forecast
+        .is_some_and(|it| it.max_grace_seconds.is_some());
+    let reserved = if limits_only_evictions {
+        DEFAULT_GRACE_PERIOD
+    } else {
+        node_removal::time_to_stop(grace_period_seconds)
+    };
+    SignedDuration::try_from(limit).ok()?.checked_sub(reserved)
 }
 
 /// Returns how long after an interruption's notice a pod can be held, so that its client evicts it in time to stop.

@@ -7,12 +7,11 @@
 use std::borrow::Cow;
 
 use super::plan::Input;
-use super::proactive;
 use super::situation::Workload;
+use super::{dry_run, proactive};
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::policy::{AutoReason, Mode, Protection, Settings};
-use crate::policy_status::trial;
 use crate::view::hold::HoldView;
 
 /// Returns the protection with the method that applies to these open holds.
@@ -73,7 +72,7 @@ pub(super) fn write_to_try(
     settings: &Settings,
 ) -> Option<Action> {
     alternative(input, workload, settings)?;
-    trial::first_write(workload, settings, settings.mode, input.now)
+    dry_run::first_write(workload, settings, settings.mode, input.now)
 }
 
 /// Returns the second method of `Auto`, if it has not chosen yet.
@@ -87,7 +86,7 @@ fn alternative(input: &Input<'_>, workload: &Workload<'_>, settings: &Settings) 
     if has_chosen || needs_detach {
         return None;
     }
-    trial::methods(workload, settings).get(1).copied()
+    dry_run::methods(workload, settings).get(1).copied()
 }
 
 /// Sets the method and its reason in the status of an open hold.

@@ -5,9 +5,8 @@ use super::situation::Workload;
 use super::{churn, default_policy, method, proactive};
 use crate::action::Action;
 use crate::policy::Settings;
-use crate::policy_status::quota_sample;
-use crate::view::PodView;
 use crate::view::hold::{HoldView, Phase};
+use crate::view::{PodView, Strategy};
 
 /// What must be read before a handover starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +50,27 @@ pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
         needs_karpenter_version: churn::needs_karpenter_version(input, workload, settings),
     };
     (query != PreflightQuery::default()).then_some(query)
+}
+
+/// Returns the pod whose quota a handover needs a second time. Returns `None` if a handover needs no extra pod, or if the
+/// workload has an extra pod now, whose quota is about to be freed.
+pub fn quota_sample<'a>(workload: &Workload<'a>) -> Option<&'a PodView> {
+    let pods = workload
+        .pods
+        .iter()
+        .filter(|pod| !pod.is_finished())
+        .count();
+    let deployment = workload.deployment;
+    let is_surged = deployment.surge.is_some() || deployment.autoscaler_surge.is_some();
+    let has_extra_pod =
+        is_surged || usize::try_from(deployment.replicas).is_ok_and(|replicas| pods > replicas);
+    if deployment.strategy == Strategy::Recreate || has_extra_pod {
+        return None;
+    }
+
+    workload
+        .active_pods()
+        .min_by_key(|pod| (pod.created_at, &pod.name))
 }
 
 /// Returns the harm that starting this handover would do.

@@ -7,8 +7,9 @@ mod tests;
 
 use jiff::Timestamp;
 
+use super::situation::Workload;
+use super::{default_policy, min_ready};
 use crate::action::{Action, Detachment};
-use crate::handover::{Workload, default_policy, min_ready};
 use crate::policy::{Mode, Settings, default_mode};
 use crate::view::handover::{self, HandoverRecord};
 use crate::view::hold::{HoldView, WorkloadRef};
