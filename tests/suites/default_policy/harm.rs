@@ -15,7 +15,9 @@ use crate::support::{SOON, events, hold_in_phase, hold_of, timestamp};
 #[test]
 fn client_that_does_not_retry_gets_no_denial() {
     with_default_policy(Capacity::Ample, "ansible", async |ns: &Namespace| {
-        let (web, node) = on_one_node(ns.web("web")).await?;
+        // A replacement that is ready within the same second would look like another available pod.
+        let web = ns.web("web").ready_after(Duration::from_secs(5));
+        let (web, node) = on_one_node(web).await?;
         seen(ns, &web, Expected::Held).await?;
         let pod = web.only_pod().await?;
 

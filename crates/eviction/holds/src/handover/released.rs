@@ -8,7 +8,7 @@ use super::progress::later;
 use super::{proactive, revisions, startup};
 use crate::action::Action;
 use crate::history;
-use crate::policy::Trigger;
+use crate::policy::{Mode, Trigger};
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
 
@@ -49,15 +49,20 @@ fn next_step(
     }
 }
 
-/// Completes a released hold whose pod is gone, once a pod of the newest revision is available.
+/// Completes a released hold whose pod is gone, once another pod is available. After a restart, that must be a pod of the
+/// newest revision, because the restart can still need a rollback.
 fn complete_after_recovery(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let now = input.now;
     if let Some(workload) = input.workload
         && workload.deployment.replicas > 0
     {
         let released_at = hold.status.released_at.unwrap_or(now);
-        let due_at = workload
-            .newest_pods()
+        let pods: Vec<&PodView> = match hold.status.method {
+            Some(Mode::Detach | Mode::Scale) => workload.active_pods().collect(),
+            Some(Mode::Restart) | None => workload.newest_pods().collect(),
+        };
+        let due_at = pods
+            .iter()
             .filter_map(|pod| pod.available_at(workload.min_ready_seconds()))
             .fold(later(released_at, RECOVERY_TIMEOUT), Timestamp::min);
         if now < due_at {
