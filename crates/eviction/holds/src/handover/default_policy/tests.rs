@@ -1,11 +1,15 @@
+use belay_kube_rules::Moment;
+
 use super::*;
 use crate::action::Action;
+use crate::answer::Answer;
 use crate::evictors::KARPENTER;
 use crate::handover::plan::Outlook;
+use crate::hold::{Facts, Request, Rules};
 use crate::policy::{Consent, Mode};
-use crate::testing::{OLD, Scene, cordoned_long_ago, pod};
+use crate::testing::{NEW, OLD, Scene, cordoned_long_ago, pod, replica_set};
 use crate::view::hold::Outcome;
-use crate::view::{PodPhase, Spread, Starting, Startup};
+use crate::view::{IntOrPercent, PodPhase, Spread, Starting, Startup, Strategy};
 use belay_testing::{START, after};
 
 type Change = fn(&mut Scene);
@@ -320,5 +324,192 @@ fn uncordon_ends_the_drain_of_a_failed_hold_unless_its_client_pauses() {
             expected,
             "{evictor}"
         );
+    }
+}
+
+fn node(scene: &mut Scene) -> &mut NodeRemoval {
+    scene.removals.get_mut("node-1").unwrap()
+}
+
+/// Returns the webhook's response to a first request.
+fn first_response(scene: &Scene, budget: BudgetEffect, has_schedulable_node: bool) -> Answer {
+    let pod = &scene.pods[0];
+    let workload = Workload {
+        budget,
+        has_schedulable_node,
+        ..scene.workload()
+    };
+    let request = Request {
+        namespace: &pod.namespace,
+        name: &pod.name,
+        uid: None,
+        dry_run: false,
+        evictor: &scene.holds[0].spec.evictor,
+        grace_period_seconds: None,
+    };
+    let facts = Facts {
+        synced: true,
+        victim: Some(pod),
+        workload: Some(&workload),
+        protection: scene.protection.as_ref(),
+        ..Facts::default()
+    };
+    let now = Moment {
+        wall: START,
+        uptime: std::time::Duration::ZERO,
+    };
+    crate::hold::decide(&request, &Rules::default(), &facts, None, now).answer
+}
+
+#[test]
+fn hold_starts_only_if_it_can_succeed_or_a_budget_blocks_the_pod() {
+    struct Case {
+        name: &'static str,
+        change: Change,
+        has_schedulable_node: bool,
+        /// The reason without a budget, and with one that needs an extra pod.
+        expected: [&'static str; 2],
+    }
+    const HELD: &str = "AwaitingDetach";
+    let table = [
+        Case {
+            name: "a soft signal",
+            change: |scene| node(scene).soft = true,
+            has_schedulable_node: true,
+            expected: ["NoRemovalSignal"; 2],
+        },
+        Case {
+            name: "a client that does not retry",
+            change: |scene| {
+                scene.holds[0].spec.evictor = "system:serviceaccount:default:fleetlock".into();
+            },
+            has_schedulable_node: true,
+            expected: ["IgnoredEvictor", HELD],
+        },
+        Case {
+            name: "every node is cordoned",
+            change: |_| {},
+            has_schedulable_node: false,
+            expected: ["NoSchedulableNode", HELD],
+        },
+        Case {
+            name: "the node's group can grow",
+            change: |scene| node(scene).traits.is_in_node_group = true,
+            has_schedulable_node: false,
+            expected: [HELD; 2],
+        },
+    ];
+
+    for case in table {
+        let scene = drained(1).with(case.change);
+        let reasons = [BudgetEffect::None, BudgetEffect::NeedsExtraPod]
+            .map(|budget| first_response(&scene, budget, case.has_schedulable_node).reason());
+        assert_eq!(reasons, case.expected, "{}", case.name);
+    }
+}
+
+#[test]
+fn deadline_leaves_the_client_and_the_pod_their_time() {
+    struct Case {
+        name: &'static str,
+        change: Change,
+        /// The deadline with a grace period of 60 seconds.
+        second: i64,
+    }
+    fn on_spot_instance(scene: &mut Scene, cordoned_at: i64) {
+        let removal = node(scene);
+        removal.traits.is_aws_spot = true;
+        removal.only_cordoned = true;
+        removal.since = after(cordoned_at);
+    }
+    let table = [
+        Case {
+            name: "an unknown client",
+            change: |_| {},
+            second: 600,
+        },
+        Case {
+            name: "draino waits 510 seconds for the pod to be gone",
+            change: |scene| scene.holds[0].spec.evictor = "system:serviceaccount:a:draino".into(),
+            second: 450,
+        },
+        Case {
+            name: "Cluster Autoscaler limits only the eviction",
+            change: |scene| scene.holds[0].spec.evictor = "cluster-autoscaler".into(),
+            second: 90,
+        },
+        Case {
+            name: "a recent cordon of a Spot instance",
+            change: |scene| on_spot_instance(scene, -20),
+            second: 35,
+        },
+        Case {
+            name: "an old cordon of a Spot instance",
+            change: |scene| on_spot_instance(scene, -3600),
+            second: 55,
+        },
+    ];
+
+    for case in table {
+        let mut scene = drained(1).with(case.change);
+        scene.deployment.template.grace_period_seconds = Some(60);
+        let deadline = |scene: &Scene| {
+            let response = first_response(scene, BudgetEffect::None, true);
+            response.held().map(|held| held.deadline)
+        };
+        assert_eq!(deadline(&scene), Some(after(case.second)), "{}", case.name);
+
+        scene.settings().consent = Consent::Owner;
+        assert_eq!(
+            deadline(&scene),
+            Some(after(600)),
+            "{}, opted in",
+            case.name
+        );
+    }
+}
+
+#[test]
+fn only_the_default_policy_limits_min_ready_seconds() {
+    let table = [
+        (Consent::Default, 30),
+        (Consent::Group, 180),
+        (Consent::Owner, 180),
+    ];
+    for (consent, expected) in table {
+        let mut scene = drained(1);
+        scene.settings().consent = consent;
+        scene.deployment.min_ready_seconds = 180;
+        scene.settle();
+        scene.add_pod("new").ready_since = Some(START);
+
+        let released = (0..600).find(|second| {
+            scene.now = after(*second);
+            scene.settle();
+            scene.holds[0].status.outcome == Some(Outcome::HandedOver)
+        });
+        assert_eq!(released, Some(expected), "{consent:?}");
+    }
+}
+
+#[test]
+fn no_pod_is_detached_while_a_stalled_rollout_uses_all_of_max_surge() {
+    for (max_surge, is_detached) in [(1, false), (2, true)] {
+        let mut scene = drained(1);
+        scene.deployment.strategy = Strategy::RollingUpdate {
+            max_surge: IntOrPercent::Int(max_surge),
+            max_unavailable: IntOrPercent::Int(0),
+        };
+        scene.sets.push(replica_set(NEW, 2, None));
+        scene.pods.push(PodView {
+            ready_since: None,
+            problem: Some("ImagePullBackOff".into()),
+            ..pod("new", NEW, "node-2")
+        });
+        scene.deployment.revision = Some(2);
+        scene.deployment.status.replicas = 2;
+
+        scene.settle();
+        assert_eq!(scene.victim().is_detached(), is_detached, "{max_surge}");
     }
 }
