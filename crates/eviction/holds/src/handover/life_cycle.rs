@@ -260,7 +260,11 @@ impl<'a> LifeCycle<'a> {
             return Some((outcome, why.to_owned()));
         }
 
-        let harm = preflight::harm(self.input, self.workload, self.settings, hold, victim)?;
+        let harm = match awaited {
+            // A rollout replaces the pod, and its pod can be what fills the quota.
+            Awaited::Unobserved | Awaited::Rolling(_) | Awaited::Rollout => None,
+            _ => preflight::harm(self.input, self.workload, self.settings, hold, victim),
+        }?;
         Some((Outcome::Failed, harm))
     }
 

@@ -56,7 +56,7 @@ impl Handover<'_> {
             .active_pods()
             .filter(|pod| pod.uid != self.victim.uid)
             .map(|pod| self.pod_progresses_until(pod, outlook, now))
-            .chain(self.step_progresses_until())
+            .chain(self.step_progresses_until(outlook))
             .fold(initial_wait_ends, Timestamp::max)
     }
 
@@ -80,14 +80,14 @@ impl Handover<'_> {
 
     /// Returns the time by which Belay, an autoscaler or a Kubernetes controller must have taken the next step, or
     /// `None` if the replacement pod exists or no step follows.
-    fn step_progresses_until(&self) -> Option<Timestamp> {
+    fn step_progresses_until(&self, outlook: Outlook) -> Option<Timestamp> {
         let is_given_up = self.awaited == Awaited::Detach
             && default_policy::follows_failure(self.workload, self.requested_at);
         if self.awaited.pod().is_some() || is_given_up {
             return None;
         }
 
-        let stalls_at = later(self.step_since, STALL_WAIT);
+        let stalls_at = later(self.step_since, self.stall_wait(outlook));
 
         // The next pod can need the quota of a terminating pod, or wait for it because the strategy is Recreate.
         // Once that pod is gone, the ReplicaSet needs time to retry. `REJECTED_WAIT` limits that.

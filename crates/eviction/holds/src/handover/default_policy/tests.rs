@@ -5,6 +5,7 @@ use crate::action::Action;
 use crate::answer::Answer;
 use crate::evictors::KARPENTER;
 use crate::handover::plan::Outlook;
+use crate::handover::preflight::Preflight;
 use crate::hold::{Facts, Request, Rules};
 use crate::policy::{Consent, Mode};
 use crate::testing::{NEW, OLD, Scene, cordoned_long_ago, pod, replica_set};
@@ -181,6 +182,38 @@ fn stalled_hold_yields_to_a_stranded_pod() {
         ..Outlook::default()
     };
     assert_eq!(released_after(drained(1), |_| {}, stranded), Some(15));
+}
+
+#[test]
+fn hold_without_a_replacement_yields_to_a_stranded_pod() {
+    let mut scene = drained(1);
+    scene.sets[0].may_delete_pods = true;
+    let stranded = Outlook {
+        stranded_since: Some(START),
+        ..Outlook::default()
+    };
+
+    let released = (0..600).find(|second| {
+        scene.now = after(*second);
+        scene.settle_with(None, Some(stranded));
+        scene.holds[0].status.phase.is_released()
+    });
+    assert_eq!(released, Some(15));
+}
+
+#[test]
+fn full_quota_ends_no_hold_that_a_rollout_may_serve() {
+    for (is_rolling_out, expected) in [(false, Some(Outcome::Failed)), (true, None)] {
+        let mut scene = drained(1);
+        scene.deployment.generation += i64::from(is_rolling_out);
+        scene.preflight = Some(Preflight {
+            quota_rejection: Some("exceeded quota".into()),
+            ..Preflight::default()
+        });
+
+        scene.settle();
+        assert_eq!(scene.holds[0].status.outcome, expected);
+    }
 }
 
 #[test]

@@ -134,8 +134,10 @@ fn overlap(scenario: &Scenario) -> i64 {
 
 /// Returns whether it is clear from the start that no extra pod can run.
 fn has_no_room(scenario: &Scenario) -> bool {
-    let has_no_node =
-        scenario.capacity == Capacity::AllCordoned && !scenario.client.is_autoscaler();
+    // A second drain ends with an uncordon.
+    let has_no_node = scenario.capacity == Capacity::AllCordoned
+        && scenario.change() != Some(Change::SecondDrain)
+        && !scenario.client.is_autoscaler();
     has_no_node || scenario.spare_quota == Some(0)
 }
 
@@ -163,7 +165,8 @@ fn longest_hold(scenario: &Scenario) -> i64 {
 fn can_be_saved(scenario: &Scenario) -> bool {
     let is_supported = scenario.method != Some(Mode::Restart) || scenario.workload.replicas == 1;
     let gets_node = scenario.capacity == Capacity::Plenty || scenario.client.is_autoscaler();
-    let has_room = gets_node && scenario.spare_quota != Some(0);
+    let extra_pods = replacements(scenario) as usize;
+    let has_room = gets_node && scenario.spare_quota.is_none_or(|spare| spare >= extra_pods);
     let is_healthy = !scenario.startup.crashes
         && scenario.change() != Some(Change::FailingRollout)
         && scenario.neighbor.is_none_or(|it| !it.is_dependency);
