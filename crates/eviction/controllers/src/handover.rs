@@ -27,8 +27,9 @@ use std::sync::Arc;
 
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::handover::live::LivePod;
-use belay_holds::handover::plan::{Input, Outlook, OutlookQuery, Trial, TrialQuery, TrialResult};
-use belay_holds::handover::preflight::{Preflight, PreflightQuery};
+use belay_holds::handover::plan::{
+    Input, Outlook, OutlookQuery, Preflight, PreflightQuery, Trial, TrialQuery, TrialResult,
+};
 use belay_holds::handover::{Plan, Workload, reconcile, scale};
 use belay_holds::view::hold::{HoldStatus, HoldView, Phase};
 use belay_holds::view::{AutoscalerView, ObjectRef, PodView, WorkloadKind};

@@ -6,7 +6,7 @@ mod overrides;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::OnceLock;
 
-use belay_holds::handover::default_policy::MAX_MIN_READY_SECONDS;
+use belay_holds::policy::MAX_MIN_READY_SECONDS;
 use belay_kube_rules::drainability::{Blocker, Drainability};
 use belay_kube_rules::eviction::{
     ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment,

@@ -7,7 +7,7 @@
 pub mod awaited;
 pub mod backoff;
 mod churn;
-mod deadlines;
+pub(crate) mod deadlines;
 pub mod default_policy;
 pub mod detach;
 pub mod do_not_disrupt;
@@ -23,6 +23,7 @@ pub mod live;
 pub mod marks;
 pub mod method;
 pub mod min_ready;
+mod open_hold;
 mod outlook;
 pub mod plan;
 pub mod preflight;

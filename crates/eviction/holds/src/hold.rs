@@ -23,7 +23,7 @@ use crate::drain::{self, Drain, LocalHoldState};
 use crate::evictors;
 use crate::handover::awaited::Awaited;
 use crate::handover::{
-    Situation, Workload, default_policy, detach, method, scale, situation, step, wait,
+    Situation, Workload, deadlines, default_policy, detach, method, scale, situation, step, wait,
 };
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
@@ -309,7 +309,7 @@ fn ignored_client(
     if rules.ignores_evictor(user) || policy::evictor_matches(&settings.ignore_evictors, user) {
         return Some(Allowed::IgnoredEvictor);
     }
-    if !default_policy::must_do_no_harm(workload) {
+    if !workload.must_do_no_harm() {
         return None;
     }
     default_policy::client_without_retries(settings, user, workload.removal_of(victim))
@@ -506,7 +506,7 @@ impl ProtectedEviction<'_> {
         }
 
         let mut spec = self.hold_spec(requested_at, deadline);
-        if let Some(latest) = self.workload.latest_release(&spec) {
+        if let Some(latest) = deadlines::latest_release(self.workload, &spec) {
             spec.deadline = deadline.min(latest.max(requested_at));
         }
         HoldBounds { spec, limit }

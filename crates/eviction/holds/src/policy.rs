@@ -14,7 +14,8 @@ pub use self::auto::default_mode;
 pub use self::budget::{Budget, BudgetEffect, BudgetLimit};
 pub use self::settings::{
     AutoReason, Consent, DEFAULT_MAX_DETACHED_PODS, DEFAULT_READINESS_DEADLINE_SECONDS,
-    DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings, Trigger, evictor_matches,
+    DEFAULT_SURGE_REPLICAS, MAX_MIN_READY_SECONDS, OnBlocked, OnFailure, Settings, Trigger,
+    evictor_matches,
 };
 pub use self::support::{check_extra_pod, check_second_copy, check_unassisted_detach, supported};
 pub use self::unsupported::Unsupported;

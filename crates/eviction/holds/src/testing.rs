@@ -12,8 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::action::Action;
-use crate::handover::plan::{Input, Outlook, Plan, Trial, TrialResult};
-use crate::handover::preflight::Preflight;
+use crate::handover::plan::{Input, Outlook, Plan, Preflight, Trial, TrialResult};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;

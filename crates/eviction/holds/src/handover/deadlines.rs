@@ -4,16 +4,18 @@
 //! turn. A hold remains bounded, because its deadline is extended only when a hold that was requested no later is
 //! handed over or loses its pod.
 //!
-//! A deadline never exceeds [`Workload::latest_release`].
+//! A deadline never exceeds [`latest_release`].
 
 use std::borrow::Cow;
 
 use jiff::Timestamp;
 
+use super::default_policy;
 use super::plan::Input;
 use super::situation::Workload;
+use crate::node_removal;
 use crate::policy::Mode;
-use crate::view::hold::{HoldView, Outcome, deadline};
+use crate::view::hold::{HoldSpec, HoldView, Outcome, deadline};
 
 /// Added to the timeout of each later turn, for the removal of the previous pod and the creation of the next surge pod.
 pub(super) const TURN_OVERHEAD_SECONDS: u32 = 5;
@@ -63,7 +65,7 @@ pub(super) fn with_current_deadline<'a>(
 fn current_deadline(input: &Input<'_>, hold: &HoldView) -> Timestamp {
     let cap = input
         .workload
-        .and_then(|workload| workload.latest_release(&hold.spec));
+        .and_then(|workload| latest_release(workload, &hold.spec));
 
     let mut extended = hold.spec.deadline;
     if let Some(turn_deadline) = turn_deadline(input, hold) {
@@ -76,6 +78,14 @@ fn current_deadline(input: &Input<'_>, hold: &HoldView) -> Timestamp {
     }
 
     cap.map_or(extended, |cap| extended.min(cap))
+}
+
+/// Returns the earliest limit of a hold other than its timeout.
+pub(crate) fn latest_release(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
+    node_removal::earlier(
+        workload.final_deadline(hold),
+        default_policy::deadline(workload, hold),
+    )
 }
 
 /// Returns the deadline counted from the start of the hold's turn, if it had to wait for another pod.
@@ -100,7 +110,7 @@ pub(super) fn describe_timeout(workload: &Workload<'_>, hold: &HoldView) -> Stri
     };
     let cause = if is_set_by(workload.final_deadline(&hold.spec)) {
         ", because the node is about to terminate"
-    } else if is_set_by(workload.latest_release(&hold.spec)) {
+    } else if is_set_by(latest_release(workload, &hold.spec)) {
         ", because the client would give up, or the node is a Spot instance that may be interrupted"
     } else {
         ""

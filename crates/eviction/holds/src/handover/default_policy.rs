@@ -22,16 +22,6 @@ use crate::policy::{BudgetEffect, Consent, Settings};
 use crate::view::hold::{HoldSpec, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView};
 
-/// The most of `minReadySeconds` that a handover waits for. That value paces a rollout, and many eviction clients give up
-/// after a few minutes.
-pub const MAX_MIN_READY_SECONDS: i32 = 30;
-
-/// Returns whether the workload's holds must give way to its neighbors, its client and its own shutdown. A pod that a
-/// budget blocks would not leave any sooner, so it always gets its handover.
-pub fn must_do_no_harm(workload: &Workload<'_>) -> bool {
-    workload.consent == Consent::Default && workload.budget != BudgetEffect::NeedsExtraPod
-}
-
 /// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
 pub fn exemption(
     workload: &Workload<'_>,
@@ -89,7 +79,7 @@ pub(super) fn end_of_hold(exemption: &Allowed) -> (Outcome, &'static str) {
 /// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
 /// has no signal.
 pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
-    if !must_do_no_harm(workload) {
+    if !workload.must_do_no_harm() {
         return None;
     }
     let grace_period = workload.deployment.template.grace_period_seconds;
@@ -203,7 +193,7 @@ pub(super) fn must_progress(workload: &Workload<'_>, pod: &PodView) -> bool {
 /// Returns whether another handover of the workload has failed since this pod's eviction was requested. A second attempt
 /// would only delay the drain again.
 pub(super) fn follows_failure(workload: &Workload<'_>, requested_at: Timestamp) -> bool {
-    must_do_no_harm(workload) && workload.last_failure_at.is_some_and(|at| at > requested_at)
+    workload.must_do_no_harm() && workload.last_failure_at.is_some_and(|at| at > requested_at)
 }
 
 /// Returns whether the drain of a failed hold has ended, because its node has lost its removal signal since.
@@ -225,5 +215,5 @@ pub(super) fn lacks_surge_capacity(workload: &Workload<'_>) -> bool {
     let deployment = workload.deployment;
     let replicas = deployment.replicas.unsigned_abs();
     let limit = replicas.saturating_add(deployment.strategy.max_surge_pods(replicas));
-    must_do_no_harm(workload) && workload.active_pods().count() >= limit as usize
+    workload.must_do_no_harm() && workload.active_pods().count() >= limit as usize
 }

@@ -28,10 +28,10 @@ use jiff::Timestamp;
 use super::awaited::{Awaited, check_rolled_out};
 use super::endpoint_removal::{self, Step};
 use super::hold_status::event;
-use super::life_cycle::{Method, OpenHold, Stage};
+use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{default_policy, min_ready};
+use super::{default_policy, min_ready, startup};
 use crate::action::{Action, Detachment};
 use crate::drain::is_unrequested;
 use crate::policy::Settings;
@@ -201,7 +201,7 @@ fn check_detachable<'a>(
 
     // A rollout ignores a detached pod, and could complete while that pod still serves. Belay therefore waits for a
     // rollout, unless it is paused or stalled.
-    if workload.deployment.paused || workload.has_stalled_rollout(victim, now) {
+    if workload.deployment.paused || startup::has_stalled_rollout(workload, victim, now) {
         return Ok(());
     }
 

@@ -12,9 +12,8 @@
 #[cfg(test)]
 mod tests;
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
-use super::life_cycle::removal_start;
 use super::plan::{Input, Plan, TrialQuery, TrialResult};
 use super::progress::later;
 use super::situation::Workload;
@@ -90,6 +89,11 @@ pub(super) fn next_step(
             Step::Wait
         }
     }
+}
+
+/// Returns when the pod started to leave its Services, which is `now` if it has not started yet.
+pub(super) fn removal_start(hold: &HoldView, now: Timestamp) -> Timestamp {
+    hold.status.endpoint_removal_started_at.unwrap_or(now)
 }
 
 /// Returns whether the cache shows that the pod serves, and would stop immediately.

@@ -5,11 +5,13 @@
 //! the write to its surge record that must come first. `docs/concepts/hold-rules.md` states the
 //! rules for users.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 
 use super::awaited::Awaited;
 use super::detach::Detach;
-use super::hold_status::{ABANDONED, is_abandoned, release, update_waiting_status};
+use super::endpoint_removal::removal_start;
+use super::hold_status::{ABANDONED, is_abandoned, release};
+use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Outlook, Plan};
 use super::progress::later;
 use super::restart::Restart;
@@ -17,7 +19,6 @@ use super::scale::Scale;
 use super::situation::Workload;
 use super::wait::{self, Wait};
 use super::{deadlines, default_policy, last_pod, preflight, proactive, step};
-use crate::action::Action;
 use crate::answer::Held;
 use crate::drain::is_unrequested;
 use crate::policy::{Mode, Settings, Unsupported};
@@ -26,60 +27,6 @@ use crate::view::hold::{HoldStatus, HoldView, Outcome};
 
 /// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
-
-/// A way to start a replacement pod.
-pub(super) trait Method<'a> {
-    /// Returns how far a pod's handover is. It is called once for each open hold, oldest first.
-    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage;
-
-    /// Returns whether the method has removed the hold's pod, which no longer runs.
-    fn has_removed(&self, hold: &HoldView) -> bool;
-
-    /// Starts or continues the handovers, and writes the status of each hold.
-    fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan);
-}
-
-/// How far a handover is, according to its method.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
-    Unfinished,
-    /// Like `Unfinished`, but the method decides when the drain is abandoned.
-    InSurge,
-    /// The pod is replaced, but is still leaving its Services.
-    LeavingServices,
-    /// The handover has ended with this outcome and message.
-    Ended(Outcome, String),
-}
-
-/// A hold that continues.
-#[derive(Clone, Debug)]
-pub(super) struct OpenHold<'a> {
-    pub(super) hold: &'a HoldView,
-    pub(super) victim: &'a PodView,
-    pub(super) awaited: Awaited<'a>,
-    /// The hold's next status. A method adds only the record of its own steps.
-    pub(super) status: HoldStatus,
-}
-
-impl OpenHold<'_> {
-    /// Returns the actions that store the status, if it has changed.
-    pub(super) fn update(&self, workload: &Workload<'_>) -> Vec<Action> {
-        update_waiting_status(workload.deployment, self.hold, self.status.clone())
-    }
-
-    /// Like [`Self::update`], but always writes. The `resourceVersion` precondition then stops a controller with a stale
-    /// hold before it starts a replacement.
-    pub(super) fn confirm(&self, workload: &Workload<'_>) -> Vec<Action> {
-        let mut steps = self.update(workload);
-        if steps.is_empty() {
-            steps.push(Action::UpdateHold {
-                hold: self.hold.object(),
-                status: self.status.clone(),
-            });
-        }
-        steps
-    }
-}
 
 /// What becomes of an open hold.
 enum Next<'a> {
@@ -261,8 +208,12 @@ impl<'a> LifeCycle<'a> {
         }
 
         let harm = match awaited {
-            // A rollout replaces the pod, and its pod can be what fills the quota.
-            Awaited::Unobserved | Awaited::Rolling(_) | Awaited::Rollout => None,
+            // A rollout replaces the pod, and its pod can be what fills the quota, unless that pod was rejected.
+            Awaited::Unobserved | Awaited::Rolling(_) | Awaited::Rollout
+                if !awaited.is_refused() =>
+            {
+                None
+            }
             _ => preflight::harm(self.input, self.workload, self.settings, hold, victim),
         }?;
         Some((Outcome::Failed, harm))
@@ -317,11 +268,6 @@ impl<'a> LifeCycle<'a> {
             && !self.workload.has_detached_pod();
         is_stored.then(|| hold.status.message.clone())
     }
-}
-
-/// Returns when the pod started to leave its Services, which is `now` if it has not started yet.
-pub(super) fn removal_start(hold: &HoldView, now: Timestamp) -> Timestamp {
-    hold.status.endpoint_removal_started_at.unwrap_or(now)
 }
 
 /// Returns whether a replacement is on its way. Ending the hold would then discard that pod.

@@ -6,7 +6,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Workload;
 use super::live::LivePod;
-use super::preflight::{Preflight, PreflightQuery};
 use crate::action::Action;
 use crate::policy::{Protection, Settings};
 use crate::view::hold::{HoldStatus, HoldView};
@@ -100,6 +99,26 @@ pub struct Plan {
     pub needs_preflight: Option<PreflightQuery>,
     /// The pods for which [`Input::trials`] is required to make further progress.
     pub needs_trials: Vec<TrialQuery>,
+}
+
+/// What must be read before a handover starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PreflightQuery {
+    /// The write to try as a dry run.
+    pub first_write: Option<Action>,
+    /// The name of a pod that uses as much quota as the extra pod would.
+    pub quota_sample: Option<String>,
+    pub needs_karpenter_version: bool,
+}
+
+/// The result of a [`PreflightQuery`]. The default is that nothing prevents the handover.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Preflight {
+    pub is_first_write_rejected: bool,
+    /// Why a quota would reject the extra pod once the pods that it lacks now have returned.
+    pub quota_rejection: Option<String>,
+    /// Karpenter ignores a duration in `do-not-disrupt`.
+    pub is_karpenter_outdated: bool,
 }
 
 /// The detached pod to perform a [`Trial`] for.

@@ -1,32 +1,11 @@
 //! The checks before a workload's first replacement is started. They need facts that are not cached.
 
-use super::plan::Input;
+use super::plan::{Input, PreflightQuery};
 use super::situation::Workload;
-use super::{churn, default_policy, method, proactive};
-use crate::action::Action;
+use super::{churn, method, proactive};
 use crate::policy::Settings;
 use crate::view::hold::{HoldView, Phase};
 use crate::view::{PodView, Strategy};
-
-/// What must be read before a handover starts.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PreflightQuery {
-    /// The write to try as a dry run.
-    pub first_write: Option<Action>,
-    /// The name of a pod that uses as much quota as the extra pod would.
-    pub quota_sample: Option<String>,
-    pub needs_karpenter_version: bool,
-}
-
-/// The result of a [`PreflightQuery`]. The default is that nothing prevents the handover.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Preflight {
-    pub is_first_write_rejected: bool,
-    /// Why a quota would reject the extra pod once the pods that it lacks now have returned.
-    pub quota_rejection: Option<String>,
-    /// Karpenter ignores a duration in `do-not-disrupt`.
-    pub is_karpenter_outdated: bool,
-}
 
 /// Returns what must be read before the new holds can be decided, or `None` if that is known or nothing is needed.
 pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
@@ -41,7 +20,7 @@ pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
     let has_begun = input
         .open_holds()
         .any(|hold| proactive::has_begun(hold, workload));
-    let must_fit_quota = default_policy::must_do_no_harm(workload) && !has_begun;
+    let must_fit_quota = workload.must_do_no_harm() && !has_begun;
     let sample = quota_sample(workload).filter(|_| must_fit_quota);
 
     let query = PreflightQuery {

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 
 use super::awaited::Awaited;
 use super::hold_status::event;
-use super::life_cycle::{Method, OpenHold, Stage};
+use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Plan};
 use super::{Situation, Workload, min_ready, outlook, situation};
 use crate::action::Action;

@@ -26,15 +26,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::{default_policy, startup};
 use crate::drain::is_unrequested;
 use crate::evictors::KARPENTER;
 use crate::node_removal::{self, NodeRemoval};
 use crate::policy::{self, BudgetEffect, Consent, Protection, Settings, Unsupported};
 use crate::view::hold::{HoldSpec, HoldView};
 use crate::view::{
-    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Strategy,
-    WorkloadKind,
+    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind,
 };
 
 /// A Deployment and its related objects.
@@ -125,12 +123,18 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// Returns whether its holds must give way to its neighbors, its client and its own shutdown. A pod that a budget blocks
+    /// would not leave any sooner, so it always gets its handover.
+    pub fn must_do_no_harm(&self) -> bool {
+        self.consent == Consent::Default && self.budget != BudgetEffect::NeedsExtraPod
+    }
+
     /// Returns for how long a pod must be ready before it replaces another one.
     pub fn min_ready_seconds(&self) -> i32 {
         let seconds = self.deployment.min_ready_seconds;
         match self.consent {
             Consent::Owner | Consent::Group => seconds,
-            Consent::Default => seconds.min(default_policy::MAX_MIN_READY_SECONDS),
+            Consent::Default => seconds.min(policy::MAX_MIN_READY_SECONDS),
         }
     }
 
@@ -228,7 +232,7 @@ impl<'a> Workload<'a> {
             let other_node = pod.node.as_deref().filter(|other| *other != node);
             self.is_stable_node(other_node) && pod.ready_since.is_some_and(|at| at < noticed_at)
         });
-        if has_pod_elsewhere || default_policy::must_do_no_harm(self) {
+        if has_pod_elsewhere || self.must_do_no_harm() {
             Some(seconds)
         } else {
             Some(seconds.min(node_removal::LAST_POD_GRACE_SECONDS))
@@ -244,14 +248,6 @@ impl<'a> Workload<'a> {
             self.grace_before_notice_ends(&hold.victim_node, hold.requested_at),
         );
         node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
-    }
-
-    /// Returns the earliest limit of a hold other than its timeout.
-    pub fn latest_release(&self, hold: &HoldSpec) -> Option<Timestamp> {
-        node_removal::earlier(
-            self.final_deadline(hold),
-            default_policy::deadline(self, hold),
-        )
     }
 
     pub(super) fn is_drained_by_karpenter(&self, pod: &PodView) -> bool {
@@ -308,45 +304,6 @@ impl<'a> Workload<'a> {
     pub(super) fn may_be_scaled_down(&self, pod: &PodView) -> bool {
         self.replica_set_of(pod)
             .is_some_and(|set| set.may_delete_pods)
-    }
-
-    /// Returns whether a rollout has started and does not progress.
-    ///
-    /// The Deployment's condition is not enough. It takes ten minutes to appear, and any pod that becomes ready resets
-    /// it, even a pod of the old revision (`pkg/controller/deployment/util`, `DeploymentProgressing`).
-    pub(super) fn has_stalled_rollout(&self, victim: &PodView, now: Timestamp) -> bool {
-        let deployment = self.deployment;
-        if deployment.has_failed_rollout {
-            return true;
-        }
-
-        let is_rolling_out = deployment.status.replicas > deployment.status.updated;
-        is_rolling_out
-            && self
-                .newest_pods()
-                .any(|pod| self.is_stuck(pod, victim, now))
-    }
-
-    /// Returns whether a pod is not ready, and either reports a problem or takes too long to start.
-    fn is_stuck(&self, pod: &PodView, victim: &PodView, now: Timestamp) -> bool {
-        if pod.ready_since.is_some() {
-            return false;
-        }
-
-        let age_seconds = now.duration_since(pod.created_at).as_secs();
-        let exceeds_progress_deadline = self
-            .deployment
-            .progress_deadline_seconds
-            .is_some_and(|seconds| age_seconds > i64::from(seconds));
-
-        let unchanged_since = pod
-            .startup
-            .underway()
-            .map_or(pod.created_at, |starting| starting.since);
-        let allowance = startup::expected(self, victim, now).max(STALL_WAIT);
-        let exceeds_allowance = now.duration_since(unchanged_since) >= allowance;
-
-        pod.problem.is_some() || exceeds_progress_deadline || exceeds_allowance
     }
 
     /// Returns the active pods of the newest revision.

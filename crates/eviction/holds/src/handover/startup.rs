@@ -1,4 +1,4 @@
-//! Estimates how long a workload's pods need to start, from a pod that is ready.
+//! Estimates how long a workload's pods need to start, from a pod that is ready, and recognizes a rollout that exceeds it.
 //!
 //! A pod that waits for a leader's lock becomes ready only after the leader has stopped. That wait must not become the
 //! estimate, or each handover of such a workload would stall for longer than the one before.
@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
 use crate::view::hold::HoldView;
-use crate::view::{PodView, Startup};
+use crate::view::{PodView, STALL_WAIT, Startup};
 
 /// A longer time to become ready more likely shows a lock or a later failure of the readiness probe than a startup.
 const LONGEST_STARTUP: SignedDuration = SignedDuration::from_mins(5);
@@ -102,4 +102,47 @@ pub(super) fn depends_on(workload: &Workload<'_>, hold: &HoldView) -> bool {
     workload
         .active_pods()
         .any(|pod| time_to_ready_after(pod, failed_at).is_some())
+}
+
+/// Returns whether a rollout has started and does not progress.
+///
+/// The Deployment's condition is not enough. It takes ten minutes to appear, and any pod that becomes ready resets
+/// it, even a pod of the old revision (`pkg/controller/deployment/util`, `DeploymentProgressing`).
+pub(super) fn has_stalled_rollout(
+    workload: &Workload<'_>,
+    victim: &PodView,
+    now: Timestamp,
+) -> bool {
+    let deployment = workload.deployment;
+    if deployment.has_failed_rollout {
+        return true;
+    }
+
+    let is_rolling_out = deployment.status.replicas > deployment.status.updated;
+    is_rolling_out
+        && workload
+            .newest_pods()
+            .any(|pod| is_stuck(workload, pod, victim, now))
+}
+
+/// Returns whether a pod is not ready, and either reports a problem or takes too long to start.
+fn is_stuck(workload: &Workload<'_>, pod: &PodView, victim: &PodView, now: Timestamp) -> bool {
+    if pod.ready_since.is_some() {
+        return false;
+    }
+
+    let age_seconds = now.duration_since(pod.created_at).as_secs();
+    let exceeds_progress_deadline = workload
+        .deployment
+        .progress_deadline_seconds
+        .is_some_and(|seconds| age_seconds > i64::from(seconds));
+
+    let unchanged_since = pod
+        .startup
+        .underway()
+        .map_or(pod.created_at, |starting| starting.since);
+    let allowance = expected(workload, victim, now).max(STALL_WAIT);
+    let exceeds_allowance = now.duration_since(unchanged_since) >= allowance;
+
+    pod.problem.is_some() || exceeds_progress_deadline || exceeds_allowance
 }

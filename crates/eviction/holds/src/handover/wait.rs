@@ -8,7 +8,7 @@ mod tests;
 use jiff::{SignedDuration, Timestamp};
 
 use super::awaited::Awaited;
-use super::life_cycle::OpenHold;
+use super::open_hold::OpenHold;
 use super::plan::{Input, Outlook, Plan};
 use super::progress::{Handover, later};
 pub use super::progress::{REJECTED_WAIT, stall_wait};

@@ -15,6 +15,10 @@ use crate::view::hold::Mode;
 /// Kubernetes also treats a rollout as failed.
 pub const DEFAULT_READINESS_DEADLINE_SECONDS: u32 = 600;
 
+/// The most of `minReadySeconds` that the default policy waits for. That value paces a rollout, and many eviction clients
+/// give up after a few minutes.
+pub const MAX_MIN_READY_SECONDS: i32 = 30;
+
 /// The default `surgeReplicas`. One surge pod is enough to replace any number of held pods, one at a time.
 pub const DEFAULT_SURGE_REPLICAS: i32 = 1;
 

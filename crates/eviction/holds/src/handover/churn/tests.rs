@@ -1,4 +1,4 @@
-use crate::handover::preflight::Preflight;
+use crate::handover::plan::Preflight;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
 use crate::testing::{KARPENTER_USER, OLD, Scene, cordoned_long_ago, hold};

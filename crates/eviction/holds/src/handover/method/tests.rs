@@ -1,5 +1,5 @@
 use super::*;
-use crate::handover::preflight::Preflight;
+use crate::handover::plan::Preflight;
 use crate::testing::Scene;
 use belay_testing::after;
 

@@ -20,7 +20,7 @@ use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::hold_status::{ABANDONED, release};
-use crate::handover::life_cycle::{self, Method, OpenHold};
+use crate::handover::open_hold::{self, Method, OpenHold};
 use crate::handover::plan::{Input, Plan};
 use crate::handover::progress::REJECTED_WAIT;
 use crate::handover::{LivePod, Workload, min_ready, proactive};
@@ -71,8 +71,8 @@ impl<'a> Scale<'a> {
 
 impl<'a> Method<'a> for Scale<'a> {
     /// A pod is replaced once the surge record says so. [`ScaleReconciler`] writes that record after a live read.
-    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> life_cycle::Stage {
-        let replaced = life_cycle::Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> open_hold::Stage {
+        let replaced = open_hold::Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
 
         if let Some(record) = ScaleTarget::for_workload(self.workload).record {
             let is_late =
@@ -80,7 +80,7 @@ impl<'a> Method<'a> for Scale<'a> {
             if is_late || is_released_by_surge(self.workload, &pod.uid) {
                 return replaced;
             }
-            return life_cycle::Stage::InSurge;
+            return open_hold::Stage::InSurge;
         }
 
         let has_spare_pod = self.workload.supported(self.settings).is_err()
@@ -89,7 +89,7 @@ impl<'a> Method<'a> for Scale<'a> {
             self.spare_pods_used += 1;
             return replaced;
         }
-        life_cycle::Stage::Unfinished
+        open_hold::Stage::Unfinished
     }
 
     fn has_removed(&self, hold: &HoldView) -> bool {

@@ -11,8 +11,9 @@ use super::drain::Drain;
 use super::scenario::{Client, Scenario};
 use crate::action::Action;
 use crate::answer::Answer;
-use crate::handover::plan::{Input, Outlook, OutlookQuery, Trial, TrialResult};
-use crate::handover::preflight::{Preflight, PreflightQuery};
+use crate::handover::plan::{
+    Input, Outlook, OutlookQuery, Preflight, PreflightQuery, Trial, TrialResult,
+};
 use crate::handover::{HandoverRules, LivePod, Plan, Workload, reconcile};
 use crate::hold::{Facts, Request, Rules};
 use crate::policy::{self, Budget, BudgetEffect, BudgetLimit, Mode, Protection, Settings};

@@ -1,0 +1,63 @@
+//! The interface between a hold's life cycle and the methods.
+
+use super::awaited::Awaited;
+use super::hold_status::update_waiting_status;
+use super::plan::Plan;
+use super::situation::Workload;
+use crate::action::Action;
+use crate::view::PodView;
+use crate::view::hold::{HoldStatus, HoldView, Outcome};
+
+/// A way to start a replacement pod.
+pub(super) trait Method<'a> {
+    /// Returns how far a pod's handover is. It is called once for each open hold, oldest first.
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage;
+
+    /// Returns whether the method has removed the hold's pod, which no longer runs.
+    fn has_removed(&self, hold: &HoldView) -> bool;
+
+    /// Starts or continues the handovers, and writes the status of each hold.
+    fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan);
+}
+
+/// How far a handover is, according to its method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Unfinished,
+    /// Like `Unfinished`, but the method decides when the drain is abandoned.
+    InSurge,
+    /// The pod is replaced, but is still leaving its Services.
+    LeavingServices,
+    /// The handover has ended with this outcome and message.
+    Ended(Outcome, String),
+}
+
+/// A hold that continues.
+#[derive(Clone, Debug)]
+pub(super) struct OpenHold<'a> {
+    pub(super) hold: &'a HoldView,
+    pub(super) victim: &'a PodView,
+    pub(super) awaited: Awaited<'a>,
+    /// The hold's next status. A method adds only the record of its own steps.
+    pub(super) status: HoldStatus,
+}
+
+impl OpenHold<'_> {
+    /// Returns the actions that store the status, if it has changed.
+    pub(super) fn update(&self, workload: &Workload<'_>) -> Vec<Action> {
+        update_waiting_status(workload.deployment, self.hold, self.status.clone())
+    }
+
+    /// Like [`Self::update`], but always writes. The `resourceVersion` precondition then stops a controller with a stale
+    /// hold before it starts a replacement.
+    pub(super) fn confirm(&self, workload: &Workload<'_>) -> Vec<Action> {
+        let mut steps = self.update(workload);
+        if steps.is_empty() {
+            steps.push(Action::UpdateHold {
+                hold: self.hold.object(),
+                status: self.status.clone(),
+            });
+        }
+        steps
+    }
+}
