@@ -243,5 +243,5 @@ pub(crate) async fn daemon_pod(
 
 /// Returns a policy's spec with which every version holds a last pod until the test adds a node for its replacement.
 pub(crate) fn awaiting_capacity(method: &str) -> String {
-    format!("handover: {method}\nreadinessDeadlineSeconds: 900")
+    format!("handover: {method}\nonBlocked: Wait\nreadinessDeadlineSeconds: 900")
 }
