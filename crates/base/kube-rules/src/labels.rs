@@ -16,13 +16,19 @@ pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 
 /// The labels of a Spot instance on AWS. EKS managed node groups and Karpenter set the first two. The others are conventions
 /// for self-managed nodes, such as that of aws-samples/eks-workshop.
-pub const AWS_SPOT: [(&str, &str); 5] = [
+const AWS_SPOT: [(&str, &str); 5] = [
     ("eks.amazonaws.com/capacityType", "SPOT"),
     (CAPACITY_TYPE, "spot"),
     ("node.kubernetes.io/lifecycle", "spot"),
     ("lifecycle", "Ec2Spot"),
     ("node-role.kubernetes.io/spot-worker", "true"),
 ];
+
+/// Returns whether a node has a label of a Spot instance on AWS. `label` returns the value of one of its labels.
+pub fn is_aws_spot<'a>(label: impl Fn(&str) -> Option<&'a str>) -> bool {
+    let mut known = AWS_SPOT.into_iter();
+    known.any(|(key, value)| label(key) == Some(value))
+}
 
 /// Marks the nodes that run etcd in k3s, RKE and RKE2. A dedicated etcd node has no other role (k3s documentation,
 /// "Managing Server Roles").

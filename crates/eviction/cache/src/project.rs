@@ -327,13 +327,12 @@ fn node_traits(node: &NodeSubset) -> NodeTraits {
     // Karpenter uses the same label with every provider.
     let provider = &node.spec.provider_id;
     let may_be_aws = provider.is_empty() || provider.starts_with("aws:");
-    let mut spot_labels = labels::AWS_SPOT.into_iter();
 
     let mut entries = meta.managed_fields.iter().flatten();
     let cordon = entries.find(|entry| busy::owns_field(entry, "spec.unschedulable"));
 
     NodeTraits {
-        is_aws_spot: may_be_aws && spot_labels.any(|(key, value)| label(key) == Some(value)),
+        is_aws_spot: may_be_aws && labels::is_aws_spot(label),
         is_in_node_group: node_pool::from_labels(label).is_some(),
         cordon_manager: cordon.and_then(|entry| Some(entry.manager.as_deref()?.into())),
     }

@@ -15,7 +15,7 @@ pub mod drain_command;
 pub mod dry_run;
 pub mod endpoint_removal;
 mod frozen;
-mod held;
+pub(crate) mod held;
 mod hold_status;
 pub mod last_pod;
 mod life_cycle;

@@ -22,13 +22,12 @@ use crate::answer::{Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState};
 use crate::evictors;
 use crate::handover::awaited::Awaited;
+use crate::handover::held::Blockers;
 use crate::handover::{
     Situation, Workload, deadlines, default_policy, detach, method, scale, situation, step, wait,
 };
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
-use crate::view::hold::{
-    HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
-};
+use crate::view::hold::{HoldReason, HoldSpec, HoldView, Outcome, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
 use belay_kube_rules::Moment;
 
@@ -531,9 +530,19 @@ impl ProtectedEviction<'_> {
             Some(hold) if hold.status.is_refused() => Some(hold.status.message.as_str()),
             _ => None,
         };
+        let blockers = Blockers {
+            unsupported: self.unsupported,
+            refusal,
+        };
 
-        let mut denial = Held::awaiting(self.workload, self.victim, &self.awaited(), deadline, now)
-            .with_blocker(self.workload, self.victim, self.unsupported, refusal, now);
+        let mut denial = Held::awaiting(
+            self.workload,
+            self.victim,
+            &self.awaited(),
+            blockers,
+            deadline,
+            now,
+        );
         let template = deployment.template.of_pods([self.victim]);
         denial.template = Some(template.handed_over_by(self.settings.mode));
         self.append_notes(&mut denial.message);
@@ -563,25 +572,17 @@ impl ProtectedEviction<'_> {
 
     /// Returns the EvictionHold that records this hold.
     fn hold_spec(&self, requested_at: Timestamp, deadline: Timestamp) -> HoldSpec {
-        let victim = self.victim;
-        let removal = self.workload.removal_of(victim);
+        let removal = self.workload.removal_of(self.victim);
         HoldSpec {
-            victim_name: victim.name.to_string(),
-            victim_uid: victim.uid.to_string(),
-            victim_node: victim.node.as_deref().unwrap_or_default().to_owned(),
-            victim_hash: victim
-                .template_hash
-                .as_deref()
-                .unwrap_or_default()
-                .to_owned(),
-            reason: HoldReason::Handover,
-            workload: WorkloadRef::from_view(self.workload.deployment),
             evictor: self.request.evictor.to_owned(),
             tainted_by: removal.and_then(|removal| removal.tainted_by),
-            trigger: HoldTrigger::Eviction,
             grace_period_seconds: self.request.grace_period_seconds,
-            requested_at,
-            deadline,
+            ..HoldSpec::for_handover(
+                self.workload.deployment,
+                self.victim,
+                requested_at,
+                deadline,
+            )
         }
     }
 }

@@ -9,6 +9,7 @@ use belay_client::call::belay_patch_params;
 use belay_holds::handover::endpoint_removal::UNREADY_REASON;
 use belay_holds::handover::plan::{TrialQuery, TrialResult};
 use belay_holds::view::ObjectRef;
+use belay_objects::ServiceSpec;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -31,24 +32,9 @@ struct ListedService {
     spec: ServiceSpec,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct ServiceSpec {
-    selector: BTreeMap<String, String>,
-    internal_traffic_policy: String,
-    external_traffic_policy: String,
-}
-
-impl ServiceSpec {
-    fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
-        let has_label = |(key, value)| labels.get(key) == Some(value);
-        !self.selector.is_empty() && self.selector.iter().all(has_label)
-    }
-
-    /// Returns whether a node forwards traffic only to its own pods. It would drop that traffic while its pod is unready.
-    fn is_local(&self) -> bool {
-        self.internal_traffic_policy == "Local" || self.external_traffic_policy == "Local"
-    }
+fn selects(service: &ServiceSpec, labels: &BTreeMap<String, String>) -> bool {
+    let has_label = |(key, value)| labels.get(key) == Some(value);
+    !service.selector.is_empty() && service.selector.iter().all(has_label)
 }
 
 /// Checks whether the pod gains from being made unready, and dry runs allow that write and the pod's eviction.
@@ -139,7 +125,8 @@ fn controls_own_removal(pod: &Pod) -> bool {
 }
 
 /// Returns whether a Service selects the pod, and each such Service sends its traffic to the replacement instead. One that
-/// selects a label that is set at run time, such as a leader's, does not.
+/// selects a label that is set at run time, such as a leader's, does not. A local traffic policy drops a node's traffic
+/// while its pod is unready.
 fn can_leave_services(
     labels: &BTreeMap<String, String>,
     template_labels: &BTreeMap<String, String>,
@@ -147,10 +134,11 @@ fn can_leave_services(
 ) -> bool {
     let mut selecting = services
         .iter()
-        .filter(|service| service.selects(labels))
+        .filter(|service| selects(service, labels))
         .peekable();
     selecting.peek().is_some()
-        && selecting.all(|service| !service.is_local() && service.selects(template_labels))
+        && selecting
+            .all(|service| !service.has_local_traffic_policy() && selects(service, template_labels))
 }
 
 /// Returns the patch of the `Ready` condition, or `None` if it needs no change. Only Belay's own False is reverted.

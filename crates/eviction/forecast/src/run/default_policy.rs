@@ -2,7 +2,7 @@
 
 use belay_holds::handover::default_policy::{patience, reason_to_allow, spot_limit};
 use belay_holds::policy::BudgetEffect;
-use belay_kube_rules::labels::AWS_SPOT;
+use belay_kube_rules::labels::is_aws_spot;
 use belay_scheduler::drain::PodIndex;
 use jiff::SignedDuration;
 
@@ -74,8 +74,7 @@ fn spot_instance_limit(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDur
     };
 
     let is_by_autoscaler = strategy.uses_node_pools || strategy.scales_down;
-    let mut labels = AWS_SPOT.into_iter();
-    let is_spot = labels.any(|(key, value)| inventory.model.node_label(node, key) == Some(value));
+    let is_spot = is_aws_spot(|key| inventory.model.node_label(node, key));
     let grace_seconds = inventory.pod(pod).grace_seconds;
     (is_spot && !is_by_autoscaler).then(|| spot_limit(Some(grace_seconds.into())))
 }

@@ -8,9 +8,7 @@ use super::plan::{HandoverRules, Input, Plan, Trial};
 use super::situation::Workload;
 use super::{frozen, life_cycle, marks};
 use crate::policy::{self, Consent, Mode, OnBlocked, Protection, Settings, Source, Unsupported};
-use crate::view::hold::{
-    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
-};
+use crate::view::hold::{HoldSpec, HoldStatus, HoldView, hold_name};
 use crate::view::{DeploymentView, PodView};
 
 /// Why a workload is not handed over.
@@ -82,21 +80,7 @@ pub fn check_spec(deployment: &DeploymentView) -> Result<(), Skip> {
 
 /// Returns a new hold. It has no deadline, because `belay drain` applies its own `--timeout`.
 pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldView {
-    let spec = HoldSpec {
-        victim_name: pod.name.to_string(),
-        victim_uid: pod.uid.to_string(),
-        victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
-        victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
-        reason: HoldReason::Handover,
-        workload: WorkloadRef::from_view(deployment),
-        evictor: String::new(),
-        tainted_by: None,
-        trigger: HoldTrigger::Eviction,
-        grace_period_seconds: None,
-        requested_at: now,
-        deadline: Timestamp::MAX,
-    };
-
+    let spec = HoldSpec::for_handover(deployment, pod, now, Timestamp::MAX);
     HoldView {
         namespace: pod.namespace.to_string(),
         name: hold_name(spec.reason, &pod.name, &pod.uid),

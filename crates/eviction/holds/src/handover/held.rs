@@ -8,57 +8,52 @@ use crate::answer::Held;
 use crate::policy::Unsupported;
 use crate::view::PodView;
 
+/// What can keep a handover from starting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Blockers<'a> {
+    /// Why the workload no longer supports a handover.
+    pub(crate) unsupported: Option<Unsupported>,
+    /// Why the API server rejects the write that starts a replacement.
+    pub(crate) refusal: Option<&'a str>,
+}
+
 impl Held {
-    /// Builds the denial for a handover.
-    pub fn awaiting(
+    /// Builds the denial for a handover. If a blocker prevents the write or rollout that the hold is waiting for, the
+    /// denial reports that blocker.
+    pub(crate) fn awaiting(
         workload: &Workload<'_>,
         victim: &PodView,
         awaited: &Awaited<'_>,
+        blockers: Blockers<'_>,
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        Self {
-            is_write_rejected: awaited.is_refused(),
-            ..Self::with_message(
-                victim,
+        // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
+        let unsupported = blockers
+            .unsupported
+            .filter(|_| workload.deployment.is_observed());
+        let awaits_write = matches!(awaited, Awaited::Restart | Awaited::Surge | Awaited::Detach);
+        let is_paused = *awaited == Awaited::Unobserved && unsupported == Some(Unsupported::Paused);
+
+        let (reason, message, is_write_rejected) = match (unsupported, blockers.refusal) {
+            (Some(why), _) if awaits_write || is_paused => ("HandoverBlocked", why.advice(), false),
+            (None, Some(refusal)) if awaits_write => (awaited.reason(), refusal.to_owned(), true),
+            _ => (
                 awaited.reason(),
                 awaited.describe(workload),
+                awaited.is_refused(),
+            ),
+        };
+        Self {
+            is_write_rejected,
+            ..Self::with_message(
+                victim,
+                reason,
+                message,
                 awaited.available_at(),
                 deadline,
                 now,
             )
-        }
-    }
-
-    /// Reports what blocks the write or rollout that the hold is waiting for. If the workload no longer supports a
-    /// handover, the reason becomes `HandoverBlocked`. If the API server rejects the write, the message shows
-    /// `refusal`.
-    #[must_use]
-    pub fn with_blocker(
-        self,
-        workload: &Workload<'_>,
-        victim: &PodView,
-        unsupported: Option<Unsupported>,
-        refusal: Option<&str>,
-        now: Timestamp,
-    ) -> Self {
-        // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
-        let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
-        let awaits_write = matches!(
-            self.reason,
-            "AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach"
-        );
-        let is_paused =
-            self.reason == "RolloutNotObserved" && unsupported == Some(Unsupported::Paused);
-        let (reason, awaited, is_write_rejected) = match (unsupported, refusal) {
-            (Some(why), _) if awaits_write || is_paused => ("HandoverBlocked", why.advice(), false),
-            (None, Some(refusal)) if awaits_write => (self.reason, refusal.to_owned(), true),
-            _ => return self,
-        };
-
-        Self {
-            is_write_rejected,
-            ..Self::with_message(victim, reason, awaited, None, self.deadline, now)
         }
     }
 }

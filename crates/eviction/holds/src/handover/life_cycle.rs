@@ -10,6 +10,7 @@ use jiff::SignedDuration;
 use super::awaited::Awaited;
 use super::detach::Detach;
 use super::endpoint_removal::removal_start;
+use super::held::Blockers;
 use super::hold_status::{ABANDONED, is_abandoned, release};
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Outlook, Plan};
@@ -233,8 +234,18 @@ impl<'a> LifeCycle<'a> {
         };
 
         let refusal = self.refusal(hold, &awaited);
-        let denial = Held::awaiting(workload, victim, &awaited, hold.spec.deadline, now)
-            .with_blocker(workload, victim, self.unsupported, refusal.as_deref(), now);
+        let blockers = Blockers {
+            unsupported: self.unsupported,
+            refusal: refusal.as_deref(),
+        };
+        let denial = Held::awaiting(
+            workload,
+            victim,
+            &awaited,
+            blockers,
+            hold.spec.deadline,
+            now,
+        );
         let status = HoldStatus {
             // If the replacement fails and the pod is replaced again, it gets another full removal.
             endpoint_removal_started_at: is_leaving.then(|| removal_start(hold, now)),

@@ -28,9 +28,7 @@ use crate::answer::format_time;
 use crate::drain::is_unrequested;
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Settings, Trigger};
-use crate::view::hold::{
-    HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, deadline,
-};
+use crate::view::hold::{HoldSpec, HoldTrigger, HoldView, Outcome, Phase, deadline};
 use crate::view::{PodView, Strategy};
 
 /// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the
@@ -265,18 +263,9 @@ fn create_proactive_hold(
 ) -> Vec<Action> {
     let deployment = workload.deployment;
     let spec = HoldSpec {
-        victim_name: pod.name.to_string(),
-        victim_uid: pod.uid.to_string(),
-        victim_node: node.to_owned(),
-        victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
-        reason: HoldReason::Handover,
-        workload: WorkloadRef::from_view(deployment),
-        evictor: String::new(),
         tainted_by: removal.tainted_by,
         trigger: HoldTrigger::NodeRemoval,
-        grace_period_seconds: None,
-        requested_at: input.now,
-        deadline,
+        ..HoldSpec::for_handover(deployment, pod, input.now, deadline)
     };
 
     let message = format!(

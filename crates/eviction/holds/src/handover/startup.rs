@@ -86,22 +86,20 @@ fn time_to_ready_after(pod: &PodView, time: Timestamp) -> Option<SignedDuration>
 
 /// Returns whether a pod has become ready only after a handover had failed, as one does that waits for a lock.
 pub(crate) fn has_awaited_predecessor(workload: &Workload<'_>) -> bool {
-    let Some(failed_at) = workload.last_failure_at else {
-        return false;
-    };
-    workload
-        .active_pods()
-        .any(|pod| time_to_ready_after(pod, failed_at).is_some())
+    let failed_at = workload.last_failure_at;
+    failed_at.is_some_and(|time| was_pod_starting_at(workload, time))
 }
 
 /// Returns whether a failed hold corrects the startup of a running pod, so that it must remain in the cache.
 pub(super) fn depends_on(workload: &Workload<'_>, hold: &HoldView) -> bool {
-    let Some(failed_at) = hold.status.failed_at() else {
-        return false;
-    };
+    let failed_at = hold.status.failed_at();
+    failed_at.is_some_and(|time| was_pod_starting_at(workload, time))
+}
+
+fn was_pod_starting_at(workload: &Workload<'_>, time: Timestamp) -> bool {
     workload
         .active_pods()
-        .any(|pod| time_to_ready_after(pod, failed_at).is_some())
+        .any(|pod| time_to_ready_after(pod, time).is_some())
 }
 
 /// Returns whether a rollout has started and does not progress.

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
 use crate::evictors::{self, Evictor, ScaleUpExemption};
-use crate::view::DeploymentView;
+use crate::view::{DeploymentView, PodView};
 
 /// One held eviction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +52,29 @@ pub struct HoldSpec {
 }
 
 impl HoldSpec {
+    /// Returns the spec of a pod's handover, for an eviction by an unknown client.
+    pub(crate) fn for_handover(
+        workload: &DeploymentView,
+        pod: &PodView,
+        requested_at: Timestamp,
+        deadline: Timestamp,
+    ) -> Self {
+        Self {
+            victim_name: pod.name.to_string(),
+            victim_uid: pod.uid.to_string(),
+            victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
+            victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
+            reason: HoldReason::Handover,
+            workload: WorkloadRef::from_view(workload),
+            evictor: String::new(),
+            tainted_by: None,
+            trigger: HoldTrigger::Eviction,
+            grace_period_seconds: None,
+            requested_at,
+            deadline,
+        }
+    }
+
     /// Returns the known eviction client that started the hold.
     pub fn client(&self) -> Option<&'static Evictor> {
         evictors::identify(&self.evictor, self.tainted_by)

@@ -1,6 +1,7 @@
 //! Which eviction requests belong to the same drain.
 
 use super::*;
+use crate::view::hold::HoldTrigger;
 
 /// Returns a request at `second`, after a one-minute hold ended with `outcome` and its restart was rolled back.
 fn request_after_release(outcome: Outcome, second: i64) -> Case {
