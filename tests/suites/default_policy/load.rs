@@ -1,10 +1,11 @@
 //! Drains hundreds of single replicas at once, and prints how long that takes.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::availability::Availability;
-use belay_e2e::world::{Belay, Namespace, test_alone};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, test_alone};
 use futures::future::try_join_all;
 use serde_json::json;
 
@@ -77,6 +78,12 @@ async fn drain_all(ns: &Namespace, setup: Setup) -> anyhow::Result<usize> {
     };
     futures::try_join!(drains, fault)?;
     println!("{setup:?}: the drains took {:.1?}", started.elapsed());
+
+    let mut writes: BTreeMap<String, usize> = BTreeMap::new();
+    for write in ns.writes_by(BELAY_USER_PREFIX)? {
+        *writes.entry(write.resource).or_default() += 1;
+    }
+    println!("{setup:?}: Belay's writes in the namespace: {writes:?}");
 
     Ok(availabilities
         .iter()

@@ -56,7 +56,7 @@ fn drain_waits_for_the_replacement_and_no_request_fails() {
             "{load_results}"
         );
 
-        let reasons = ["EvictionHeld", "HandoverStarted", "EvictionReleased"];
+        let reasons = ["EvictionHeld", "HandoverStarted"];
         let events = events_with(ns, "web", &reasons).await?;
         for reason in reasons {
             let count = events
@@ -320,7 +320,7 @@ fn nothing_is_written_while_nothing_changes() {
             },
         )
         .await?;
-        events_with(ns, "web", &["EvictionReleased"]).await?;
+        events_with(ns, "web", &["HandoverStarted"]).await?;
         ns.reconcile("web").await?;
         let before = ns.writes_by(BELAY_USER_PREFIX)?;
         ensure!(

@@ -27,7 +27,7 @@ fn standby_completes_the_handover_of_a_lost_leader() {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         scene.ensure_handed_over(ns).await?;
-        for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
+        for reason in ["EvictionHeld", "HandoverStarted"] {
             let deployment_events = events(ns, "web").await?;
             let count = deployment_events
                 .iter()

@@ -55,17 +55,11 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
         );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
-        for reason in ["EvictionHeld", "EvictionReleased"] {
-            let deployment_events = events_with(ns, "web", &[reason]).await?;
-            let count = deployment_events
-                .iter()
-                .filter(|event| event.starts_with(reason))
-                .count();
-            ensure!(
-                count == 1,
-                "{reason} was emitted {count} times: {deployment_events:#?}"
-            );
-        }
+        let events = events_with(ns, "web", &["EvictionHeld"]).await?;
+        let held = events
+            .iter()
+            .filter(|event| event.starts_with("EvictionHeld"));
+        ensure!(held.count() == 1, "{events:#?}");
         scene.ensure_served().await
     });
 }

@@ -190,7 +190,7 @@ fn detached_pod_that_takes_a_job_causes_no_extra_node() {
 
         set_activity(ns, &pod.name, "working").await?;
         gate.open();
-        events_with(ns, "web", &["EvictionReleased"]).await?;
+        hold_in_phase(ns, &pod, "Released").await?;
         // The lease from before the release has expired after two renewals.
         wait_for_renewal(ns, &pod).await?;
         wait_for_renewal(ns, &pod).await?;

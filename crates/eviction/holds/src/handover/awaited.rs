@@ -98,6 +98,13 @@ fn awaited_from_rollout<'a>(workload: &Workload<'a>, now: Timestamp) -> Awaited<
     Awaited::Rolling(situation::most_advanced(workload, states))
 }
 
+/// Returns whether the pod has a node, reports no problem, and runs no init container.
+fn is_starting_normally(pod: &PodView) -> bool {
+    let starting = pod.startup.underway();
+    let is_initializing = starting.is_some_and(|it| it.init_container.is_some());
+    pod.node.is_some() && pod.problem.is_none() && !is_initializing
+}
+
 impl<'a> Awaited<'a> {
     /// Returns what the hold of a Restart handover is waiting for.
     pub(super) fn for_restart(
@@ -124,6 +131,16 @@ impl<'a> Awaited<'a> {
         match self {
             Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.pod(),
             _ => None,
+        }
+    }
+
+    /// Returns the step that a hold's status reports. An ordinary start is one step there, so that it costs one write.
+    pub(super) fn summarized(&self) -> Self {
+        match self {
+            Self::Rolling(Replacement::Starting(pod)) if is_starting_normally(pod) => {
+                Self::Rolling(Replacement::NotReady(pod))
+            }
+            other => other.clone(),
         }
     }
 

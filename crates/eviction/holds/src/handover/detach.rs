@@ -14,11 +14,6 @@
 //! A replacement on a node that is being removed counts, because its own eviction is held in turn. Two drains would
 //! otherwise wait for each other. The exception is a hold without an eviction request: it delays no drain, and its
 //! release would start the next proactive handover, without end.
-//!
-//! # Events
-//!
-//! - `HandoverStarted` (Normal, Detach, Deployment): Belay detached a held pod from its ReplicaSet, which creates the
-//!   replacement pod. No action is needed.
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +22,6 @@ use jiff::Timestamp;
 
 use super::awaited::{Awaited, check_rolled_out};
 use super::endpoint_removal::{self, Step};
-use super::hold_status::event;
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
@@ -417,31 +411,13 @@ impl<'a> Detach<'a> {
         steps
     }
 
-    /// Updates the status of a waiting hold. Emits `HandoverStarted` when its pod is first observed as detached.
+    /// Updates the status of a waiting hold, and records when its pod was first observed as detached.
     fn wait(&self, mut open: OpenHold<'_>) -> Vec<Action> {
-        let hold = open.hold;
         let pod = open.victim;
-        let has_started = pod.is_detached() && open.status.restarted_at.is_none();
-        if has_started {
-            open.status.restarted_at = Some(self.input.now);
+        if pod.is_detached() {
+            open.status.restarted_at.get_or_insert(self.input.now);
         }
-
         let mut steps = open.update(self.workload);
-        if has_started {
-            let note = format!(
-                "Detached pod {} on node {} from its ReplicaSet, so that a replacement starts before it is evicted",
-                pod.name, hold.spec.victim_node
-            );
-            let deployment = self.workload.deployment;
-            steps.push(event(
-                hold,
-                deployment,
-                false,
-                "HandoverStarted",
-                "Detach",
-                note,
-            ));
-        }
 
         // The hold records the start of the removal first, so that it ends whatever happens to the pod's condition.
         if self.made_unready.iter().any(|other| other.uid == pod.uid) {

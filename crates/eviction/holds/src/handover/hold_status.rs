@@ -6,8 +6,8 @@
 //!   includes the eviction client and the deadline. No action is needed.
 //! - `HandoverBlocked` (Warning, Hold, workload): A quota, a volume, a paused Deployment or a similar problem blocks
 //!   the replacement pod. Fix the cause in the message before the deadline.
-//! - `EvictionReleased` (Normal, Release, workload): The hold was released with the outcome `HandedOver`, `NotNeeded`,
-//!   `VictimGone` or `Abandoned`. No action is needed.
+//! - `EvictionReleased` (Normal, Release, workload): The hold was released with the outcome `NotNeeded`, `VictimGone` or
+//!   `Abandoned`. No action is needed.
 //! - `HandoverFailed` (Warning, Release, workload): The hold was released without a replacement pod, with the outcome
 //!   `Expired`, `Failed` or `Reverted`. Follow the runbook for `BelayHandoverFailed`.
 
@@ -104,8 +104,8 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
     true
 }
 
-/// Releases the hold, and emits an Event. The release lasts for the rest of the drain, except that the webhook can hold
-/// the pod again after the outcome `NotNeeded` or `Abandoned`.
+/// Releases the hold, and emits an Event unless the pod was handed over. The release lasts for the rest of the drain,
+/// except that the webhook can hold the pod again after the outcome `NotNeeded` or `Abandoned`.
 pub(super) fn release(
     hold: &HoldView,
     outcome: Outcome,
@@ -116,7 +116,14 @@ pub(super) fn release(
         "Released the eviction hold on pod {}: {message}",
         hold.spec.victim_name
     );
-    let status = hold.status.released(outcome, message, now);
+    let update = Action::UpdateHold {
+        hold: hold.object(),
+        status: hold.status.released(outcome, message, now),
+    };
+    if outcome == Outcome::HandedOver {
+        return vec![update];
+    }
+
     let (reason, warning) = if outcome.is_failure() {
         ("HandoverFailed", true)
     } else {
@@ -136,13 +143,7 @@ pub(super) fn release(
         note,
     };
 
-    vec![
-        Action::UpdateHold {
-            hold: hold.object(),
-            status,
-        },
-        Action::Event(released),
-    ]
+    vec![update, Action::Event(released)]
 }
 
 /// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.

@@ -241,7 +241,7 @@ impl<'a> LifeCycle<'a> {
         let denial = Held::awaiting(
             workload,
             victim,
-            &awaited,
+            &awaited.summarized(),
             blockers,
             hold.spec.deadline,
             now,

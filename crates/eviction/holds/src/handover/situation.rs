@@ -14,7 +14,8 @@
 //!   Events.
 //! - `ReplacementStarting`: The replacement pod is being scheduled, pulling images or starting. The message
 //!   includes a reason such as `ImagePullBackOff`. Run `kubectl describe pod`.
-//! - `ReplacementNotReady`: The replacement pod is running but not ready. Check its readiness probe and its log.
+//! - `ReplacementNotReady`: The replacement pod is not ready. Check its readiness probe and its log. A hold's status
+//!   also has this reason while the pod's containers are being created.
 //! - `ReplacementNotAvailable`: The replacement pod is ready, and is waiting for `minReadySeconds`. No action is
 //!   needed.
 //! - `ReplacementOnDoomedNode`: The replacement pod is on a node that is also being removed. Uncordon a node, or wait

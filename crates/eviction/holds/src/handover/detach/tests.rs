@@ -2,8 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
-use crate::view::hold::{HoldStatus, HoldTrigger, Mode};
-use crate::view::{Startup, Strategy};
+use crate::view::hold::{HoldStatus, HoldTrigger, Mode, Phase};
+use crate::view::{PodPhase, Startup, Strategy};
 use belay_testing::{START, after, runner};
 
 const STARTING: &str = "ReplacementNotReady detached";
@@ -42,6 +42,31 @@ fn hold_is_updated_before_the_pod_is_detached_and_nothing_else_is_written() {
         (status.method, &*status.method_reason),
         (Some(Mode::Detach), "Specified")
     );
+}
+
+#[test]
+fn handover_costs_nine_writes() {
+    let steps: [fn(&mut Scene); 6] = [
+        |_| (),
+        |_| (),
+        |scene| scene.add_pod("x").phase = PodPhase::Pending,
+        |scene| scene.named("x").phase = PodPhase::Running,
+        |scene| scene.named("x").ready_since = Some(scene.now),
+        |scene| drop(scene.pods.remove(0)),
+    ];
+
+    let mut scene = Scene::crowded(Mode::Detach, 1);
+    let mut writes = Vec::new();
+    for step in steps {
+        step(&mut scene);
+        let plan = scene.plan();
+        writes.extend(plan.actions().cloned());
+        scene.apply(plan);
+    }
+
+    assert_eq!(scene.holds[0].status.phase, Phase::Completed);
+    // The webhook's creation of the hold is the ninth.
+    assert_eq!(writes.len(), 8, "{writes:#?}");
 }
 
 #[test]

@@ -23,10 +23,7 @@ fn check_actions(table: Vec<(&str, Scene, &[&str])>) {
     }
 }
 
-const HANDED_OVER: &[&str] = &[
-    "web-7d9f-x-web7d9fx: Released HandedOver",
-    "event: EvictionReleased",
-];
+const HANDED_OVER: &[&str] = &["web-7d9f-x-web7d9fx: Released HandedOver"];
 const VICTIM_GONE: &[&str] = &[
     "web-7d9f-x-web7d9fx: Released VictimGone",
     "event: EvictionReleased",
@@ -175,7 +172,7 @@ fn open_hold_continues_when_workload_becomes_unsupported() {
             (
                 "the replacement starts",
                 Scene::starting().with(modify),
-                &["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
+                &["web-7d9f-x-web7d9fx: Active ReplacementNotReady"],
             ),
             (
                 "the replacement is available",
@@ -302,7 +299,7 @@ fn a_hold_expires_at_its_deadline_and_not_before() {
         let actions = describe_plan(&at_second(seconds, Scene::starting()).plan()).concat();
         assert_eq!(
             actions,
-            ["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
+            ["web-7d9f-x-web7d9fx: Active ReplacementNotReady"],
             "after {seconds} s"
         );
     }
@@ -495,14 +492,8 @@ fn holds_end_independently() {
     });
     let expected: [&[&str]; 3] = [
         &["web-0000-w-web0000w: delete"],
-        &[
-            "web-7d9f-x-web7d9fx: Released HandedOver",
-            "event: EvictionReleased",
-        ],
-        &[
-            "web-7d9f-z-web7d9fz: Released HandedOver",
-            "event: EvictionReleased",
-        ],
+        &["web-7d9f-x-web7d9fx: Released HandedOver"],
+        &["web-7d9f-z-web7d9fz: Released HandedOver"],
     ];
     assert_eq!(describe_plan(&scene.plan()), expected);
 }

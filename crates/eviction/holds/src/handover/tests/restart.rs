@@ -205,7 +205,7 @@ fn waiting_status_is_written_once() {
         (
             "the replacement starts",
             Scene::starting(),
-            "ReplacementStarting",
+            "ReplacementNotReady",
         ),
         (
             "the replacement is ready and not yet available",

@@ -50,11 +50,7 @@ fn pod_of_abandoned_hold_counts_in_later_surges() {
         "a release needs a surge pod, which does not exist yet"
     );
     let served = surged.with_surge_pod("d", 3);
-    let released: Expected<'_> = &[&[
-        "Deployment: 3, record",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let released: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver"]];
     let gone = served.clone().with(|stage| {
         let record = stage.record();
         (record.surge, record.awaited, record.released) = (0, Vec::new(), vec!["a-uid".into()]);
@@ -99,11 +95,7 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
         stage.values.remove("b");
         stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
     });
-    let released: Expected<'_> = &[&[
-        "Deployment: 3, record",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let released: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver"]];
     let first_released = first.clone().with(|stage| {
         let record = stage.record();
         (record.surge, record.awaited, record.released) =
@@ -125,11 +117,7 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
     let released_for_eviction: Expected<'_> = &[
         &["b: patch"],
         &["b-buid: Active AwaitingTurn"],
-        &[
-            "Deployment: record",
-            "a-auid: Released HandedOver",
-            "event: EvictionReleased",
-        ],
+        &["Deployment: record", "a-auid: Released HandedOver"],
     ];
     let other_pod_cheaper = first
         .clone()

@@ -135,12 +135,9 @@ fn hold_is_blocked_if_autoscaler_is_at_maximum_or_paused() {
 #[test]
 fn minimum_is_restored_before_replicas_are_scaled_down() {
     let served = |original| surged(original, 4).with_surge_pod("d", 3);
-    let released = &["a-auid: Released HandedOver", "event: EvictionReleased"];
-    let scaled_down_and_released: Expected<'_> = &[&[
-        "web: scale to 3",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let released = &["a-auid: Released HandedOver"];
+    let scaled_down_and_released: Expected<'_> =
+        &[&["web: scale to 3", "a-auid: Released HandedOver"]];
     let record_release = |stage: &mut Stage| {
         let scaler = stage
             .autoscaler

@@ -329,11 +329,7 @@ fn pods_ready_before_surge_count_on_any_node() {
 #[test]
 fn last_held_pod_is_removed_by_scale_down() {
     let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3);
-    let expected: &[&[&str]] = &[&[
-        "Deployment: 3, record",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let expected: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver"]];
     let written_record = stage
         .plan_with_live_read()
         .sequences
@@ -375,7 +371,7 @@ fn last_held_pod_is_removed_by_scale_down() {
         (
             "the hold update was lost",
             hold_update_lost,
-            &[&["a-auid: Released HandedOver", "event: EvictionReleased"]],
+            &[&["a-auid: Released HandedOver"]],
         ),
         (
             "the pod is terminating",
@@ -401,11 +397,7 @@ fn each_held_pod_is_removed_by_a_scale_down() {
             stage.values.remove("b");
             stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
         });
-    let released: &[&[&str]] = &[&[
-        "Deployment: 3, record",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let released: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver"]];
     let left_to_client = first.clone().with(|stage| {
         stage.record().released = vec!["a-uid".into()];
         stage.record().awaited = vec!["b-uid".into()];
@@ -430,11 +422,7 @@ fn each_held_pod_is_removed_by_a_scale_down() {
 fn no_scale_down_if_it_would_remove_another_pod() {
     let surged_with =
         |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
-    let released: &[&[&str]] = &[&[
-        "Deployment: record",
-        "a-auid: Released HandedOver",
-        "event: EvictionReleased",
-    ]];
+    let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver"]];
     let set_user_cost = |stage: &mut Stage| {
         stage.values.insert("a", 7);
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
@@ -464,11 +452,7 @@ fn no_scale_down_if_it_would_remove_another_pod() {
                 stage.scaled(5);
                 stage.record().surge = 2;
             }),
-            &[&[
-                "Deployment: record",
-                "a-auid: Released HandedOver",
-                "event: EvictionReleased",
-            ]],
+            &[&["Deployment: record", "a-auid: Released HandedOver"]],
         ),
     ]);
 }
