@@ -1,7 +1,7 @@
 //! Runs the same cluster upgrade with and without Belay, and checks that Belay makes no workload worse.
 //!
 //! Each case has two namespaces with the same nodes, workloads and placement. One has HandoverPolicies with
-//! `handover: Auto`. The other has the label `belay.dev/ignore`, so the API server sends none of its requests to Belay.
+//! `handover: Auto`, or the default policy. The other has the label `belay.dev/ignore`, so the API server sends none of its requests to Belay.
 //!
 //! `BELAY_UPGRADES` sets the number of generated upgrades, and `BELAY_UPGRADE_SEED` the seed of the first one. Each
 //! following upgrade has the next seed. `BELAY_UPGRADE_SEEDS` lists seeds instead.
@@ -44,6 +44,11 @@ const CONCURRENCY: usize = 7;
 #[test]
 fn upgrade_with_belay_is_never_worse() -> anyhow::Result<()> {
     compare(generate(&CI_SEEDS)?.collect(), Protection::Installed)
+}
+
+#[test]
+fn default_policy_is_never_worse() -> anyhow::Result<()> {
+    compare(generate(&CI_SEEDS)?.collect(), Protection::DefaultPolicy)
 }
 
 #[test]
@@ -94,7 +99,7 @@ fn generate(default_seeds: &[u64]) -> anyhow::Result<impl Iterator<Item = Case>>
 
 fn compare(cases: Vec<Case>, protection: Protection) -> anyhow::Result<()> {
     ensure!(!cases.is_empty(), "no case is selected");
-    let is_installed = protection == Protection::Installed;
+    let is_installed = protection != Protection::DrainCommand;
     let cluster = Cluster::shared(if is_installed {
         "differential"
     } else {
@@ -120,7 +125,7 @@ fn compare(cases: Vec<Case>, protection: Protection) -> anyhow::Result<()> {
     let work = || {
         for (position, case) in std::iter::from_fn(|| remaining.lock().next()) {
             let pair = cluster.block_on(Box::pin(upgrade::run_pair(&cluster, &case, protection)));
-            totals.lock().add(position, &case, &pair);
+            totals.lock().add(position, &case, protection, &pair);
         }
     };
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));

@@ -3,13 +3,21 @@
 use std::time::Duration;
 
 use super::case::{Case, Limit, Trait, Workload};
-use super::upgrade::Pair;
+use super::upgrade::{Pair, Protection};
 
 /// The seconds by which a workload's outage can grow. A hold without progress ends after about a minute.
 const MAX_OUTAGE_GROWTH: u64 = 90;
 
+/// The same under the default policy, as in the simulation of holds: a pod that needs the node back waits for the expected
+/// startup (16 s at most), for the old pod to leave its Services (15 s at most), and for kubectl's next retry.
+const MAX_DEFAULT_OUTAGE_GROWTH: u64 = 16 + 15 + 5;
+
 /// Returns a description of each way in which Belay made the upgrade worse.
-pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<String> {
+pub(super) fn violations(
+    case: &Case,
+    protection: Protection,
+    Pair { plain, belay }: &Pair,
+) -> Vec<String> {
     let mut found = Vec::new();
     found.extend(
         plain
@@ -60,7 +68,7 @@ pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<Strin
             "has fewer ready pods at the end",
         );
         check(
-            belay.outage <= plain.outage + allowed_growth(workload),
+            belay.outage <= plain.outage + allowed_growth(workload, protection),
             "had a much longer outage",
         );
     }
@@ -72,7 +80,11 @@ pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<Strin
 }
 
 /// With `Recreate`, the replacement starts only after the old pod has terminated, however long that takes.
-fn allowed_growth(workload: &Workload) -> Duration {
+fn allowed_growth(workload: &Workload, protection: Protection) -> Duration {
+    if protection == Protection::DefaultPolicy {
+        return Duration::from_secs(MAX_DEFAULT_OUTAGE_GROWTH);
+    }
+
     let shutdown = if workload.has(Trait::Recreate) {
         workload.shutdown
     } else {

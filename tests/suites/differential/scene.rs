@@ -264,7 +264,7 @@ impl<'a> Scene<'a> {
     /// Returns the EvictionHolds. Their CRD exists only if Belay is installed.
     pub(super) async fn holds(&self) -> anyhow::Result<Vec<Value>> {
         match self.protection {
-            Protection::Installed => self.ns.holds().await,
+            Protection::Installed | Protection::DefaultPolicy => self.ns.holds().await,
             Protection::DrainCommand => Ok(Vec::new()),
         }
     }

@@ -8,7 +8,7 @@ use anyhow::ensure;
 
 use super::case::Case;
 use super::judge;
-use super::upgrade::{Drain, Outcome, Pair};
+use super::upgrade::{Drain, Outcome, Pair, Protection};
 
 #[derive(Default)]
 pub(super) struct Totals {
@@ -29,9 +29,15 @@ struct Sums {
 
 impl Totals {
     /// Adds a case, and prints its results, so that an interrupted run can continue with the missing seeds.
-    pub(super) fn add(&mut self, position: usize, case: &Case, pair: &anyhow::Result<Pair>) {
+    pub(super) fn add(
+        &mut self,
+        position: usize,
+        case: &Case,
+        protection: Protection,
+        pair: &anyhow::Result<Pair>,
+    ) {
         let problems = match pair {
-            Ok(pair) => judge::violations(case, pair),
+            Ok(pair) => judge::violations(case, protection, pair),
             Err(error) => vec![format!("{error:#}")],
         };
         println!("Case {}: steps {:?}", case.name, case.steps);

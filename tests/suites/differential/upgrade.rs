@@ -42,6 +42,8 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(7);
 pub(super) enum Protection {
     /// The webhook holds the evictions of `kubectl drain`.
     Installed,
+    /// Like `Installed`, but the namespace has the default policy instead of HandoverPolicies.
+    DefaultPolicy,
     /// `belay drain` replaces `kubectl drain`, and nothing is installed.
     DrainCommand,
 }
@@ -150,10 +152,11 @@ async fn run_in(
     plain: &Namespace,
     protected: &Namespace,
 ) -> anyhow::Result<Pair> {
-    let ignore = Patch::Merge(json!({"metadata": {"labels": {"belay.dev/ignore": "true"}}}));
-    Api::<NamespaceObject>::all(plain.client())
-        .patch(plain.name(), &PatchParams::default(), &ignore)
-        .await?;
+    label_namespace(plain, "belay.dev/ignore").await?;
+    if protection == Protection::DefaultPolicy {
+        label_namespace(protected, "belay.dev/protect").await?;
+    }
+
     let without_belay = async {
         let scene = Scene::create(plain, case, protection).await?;
         let mut outcome = upgrade(&scene).await?;
@@ -168,7 +171,10 @@ async fn run_in(
             let outcome = upgrade_with_belay_drain(&scene).await?;
             return Ok((scene, outcome));
         }
-        let unprotected = scene.opt_in().await?;
+        let unprotected = match protection {
+            Protection::Installed => scene.opt_in().await?,
+            _ => Vec::new(),
+        };
         let mut outcome = upgrade(&scene).await?;
         outcome
             .notes
@@ -180,6 +186,14 @@ async fn run_in(
     settle(&scene, &mut belay, Some(&expected)).await?;
     change_replicas(&scene, &mut belay).await;
     Ok(Pair { plain, belay })
+}
+
+async fn label_namespace(ns: &Namespace, key: &str) -> anyhow::Result<()> {
+    let label = Patch::Merge(json!({"metadata": {"labels": {key: "true"}}}));
+    Api::<NamespaceObject>::all(ns.client())
+        .patch(ns.name(), &PatchParams::default(), &label)
+        .await?;
+    Ok(())
 }
 
 async fn upgrade(scene: &Scene<'_>) -> anyhow::Result<Outcome> {

@@ -232,6 +232,13 @@ pub(super) static STAGES: &[Stage] = &[
     // Most of its time is spent waiting for deadlines.
     suite("differential", Tier::Extended, &["differential::"], [1, 1]),
     suite(
+        "default-upgrades",
+        Tier::Release,
+        &["differential::default_policy_"],
+        [1, 1],
+    )
+    .subject(&["crates/eviction/holds/src/handover/default_policy"]),
+    suite(
         "drain-upgrades",
         Tier::Release,
         &["differential::drain_command_"],

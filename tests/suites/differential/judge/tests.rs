@@ -88,6 +88,7 @@ fn each_way_of_being_worse_is_reported() {
         change(&mut case, &mut belay);
         let found = violations(
             &case,
+            Protection::Installed,
             &Pair {
                 plain: outcome([500, 10]),
                 belay,
