@@ -22,6 +22,7 @@ pub use evictor::{
     User, format_duration,
 };
 pub use recognize::{identify, recognize};
+pub(crate) use table::AKS_NODE_TERMINATION_HANDLER;
 pub use table::{AWS_NODE_TERMINATION_HANDLER, CLUSTER_AUTOSCALER, KARPENTER};
 
 /// Returns all known eviction clients, in a fixed order.

@@ -335,7 +335,7 @@ const KARPENTER: &str = evictors::KARPENTER.name;
 const CLUSTER_AUTOSCALER: &str = evictors::CLUSTER_AUTOSCALER.name;
 const NTH: &str = evictors::AWS_NODE_TERMINATION_HANDLER.name;
 const NTH_SOURCE: &str = "aws/aws-node-termination-handler pkg/node/node.go";
-const AKS_NTH: &str = "aks-node-termination-handler";
+const AKS_NTH: &str = evictors::AKS_NODE_TERMINATION_HANDLER.name;
 const AKS_NTH_SOURCE: &str =
     "maksim-paskal/aks-node-termination-handler pkg/api/api.go (getTaintKey)";
 

@@ -233,6 +233,18 @@ pub const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
     ..DEFAULT
 };
 
+/// Like its model on AWS, it sets no taint by default. An Azure Spot VM has 30 s of notice.
+pub(crate) const AKS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
+    name: "aks-node-termination-handler",
+    users: &[User::ServiceAccount("aks-node-termination-handler")],
+    limit: minutes(2, Some("-nodeGracePeriodSeconds")),
+    node_terminates_after: Some(Duration::from_secs(30)),
+    when_denied: "retries every 5 s, then gives up; a Spot VM can terminate 30 s after its notice",
+    source: "maksim-paskal/aks-node-termination-handler pkg/api/api.go, pkg/config/config.go; user: \
+             charts/aks-node-termination-handler",
+    ..DEFAULT
+};
+
 pub(super) const DESCHEDULER: Evictor = Evictor {
     name: "descheduler",
     users: &[
@@ -307,6 +319,7 @@ pub(super) const KNOWN: &[Evictor] = &[
     AKS_UPGRADE,
     GKE_UPGRADE,
     AWS_NODE_TERMINATION_HANDLER,
+    AKS_NODE_TERMINATION_HANDLER,
     CLUSTER_API,
     KURED,
     Evictor {

@@ -86,7 +86,7 @@ pub fn denial_event(evicted: &Event, pod: &str, explanation: &str) -> Event {
     }
 }
 
-fn is_backing_off(pod: &PodView) -> bool {
+pub(super) fn is_backing_off(pod: &PodView) -> bool {
     let starting = pod.startup.underway();
     starting.is_some_and(|starting| starting.is_backing_off)
 }

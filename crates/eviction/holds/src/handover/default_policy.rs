@@ -19,7 +19,7 @@ use crate::answer::{Allowed, NO_SCHEDULABLE_NODE};
 use crate::evictors::{self, EvictionClient, Evictor, RetryLimit};
 use crate::node_removal::{self, AWS_SPOT_NOTICE, NodeRemoval};
 use crate::policy::{BudgetEffect, Consent, Settings};
-use crate::view::hold::{HoldSpec, HoldView, Outcome};
+use crate::view::hold::{HoldSpec, HoldTrigger, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView};
 
 /// Returns why the default policy does not hold the pod's eviction now, or `None` if it does or another policy applies.
@@ -82,6 +82,9 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     if !workload.must_do_no_harm() {
         return None;
     }
+    if has_short_notice(workload, hold) {
+        return Some(hold.requested_at);
+    }
     let grace_period = workload.deployment.template.grace_period_seconds;
 
     let patience = hold.client().and_then(|it| patience(it, grace_period));
@@ -91,6 +94,25 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
         .and_then(|noticed_at| noticed_at.checked_add(spot_limit(grace_period)).ok());
 
     node_removal::earlier(gives_up_at, stops_at)
+}
+
+/// Returns whether a notice period is too short for both a hold and the default grace period. A handover that starts
+/// before the eviction delays nothing.
+fn has_short_notice(workload: &Workload<'_>, hold: &HoldSpec) -> bool {
+    let removal = workload.node_removals.get(&*hold.victim_node);
+    let notice = removal.and_then(|removal| removal.notice);
+    hold.trigger == HoldTrigger::Eviction && notice.is_some_and(|it| it < DEFAULT_GRACE_PERIOD)
+}
+
+/// Returns how much longer than its own time to stop the pod can need, because the eviction specifies a grace period.
+pub(super) fn added_time_to_stop(workload: &Workload<'_>, hold: &HoldSpec) -> SignedDuration {
+    if !workload.must_do_no_harm() {
+        return SignedDuration::ZERO;
+    }
+
+    let own = node_removal::time_to_stop(workload.deployment.template.grace_period_seconds);
+    let requested = node_removal::time_to_stop(hold.grace_period_seconds);
+    requested.saturating_sub(own).max(SignedDuration::ZERO)
 }
 
 /// Returns how long a pod can be held so that its client still succeeds, or `None` if that has no known timeout.
@@ -208,6 +230,15 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
         && hold.status.failed_at().is_some()
         && hold.status.node_removal_canceled_at.is_some()
         && !pauses
+}
+
+/// Returns whether a budget denies the eviction of a pod now, until Belay adds another one.
+pub fn is_blocked_by_budget(workload: &Workload<'_>) -> bool {
+    let ready = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since.is_some());
+    let replicas = workload.deployment.replicas.unsigned_abs() as usize;
+    workload.budget == BudgetEffect::NeedsExtraPod && ready.count() <= replicas
 }
 
 /// Returns whether no pod may be added, because it would exceed `maxSurge`.

@@ -4,16 +4,13 @@ use super::plan::{Input, PreflightQuery};
 use super::situation::Workload;
 use super::{churn, method, proactive};
 use crate::policy::Settings;
-use crate::view::hold::{HoldView, Phase};
+use crate::view::hold::HoldView;
 use crate::view::{PodView, Strategy};
 
-/// Returns what must be read before the new holds can be decided, or `None` if that is known or nothing is needed.
+/// Returns what must be read before the open holds can be decided, or `None` if that is known or nothing is needed.
 pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
     let (workload, settings) = input.protected_workload()?;
-    let has_new_hold = input
-        .open_holds()
-        .any(|hold| hold.status.phase == Phase::Pending);
-    if input.preflight.is_some() || !has_new_hold {
+    if input.preflight.is_some() || input.open_holds().next().is_none() {
         return None;
     }
 

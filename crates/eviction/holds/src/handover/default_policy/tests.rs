@@ -377,7 +377,7 @@ fn first_response(scene: &Scene, budget: BudgetEffect, has_schedulable_node: boo
         uid: None,
         dry_run: false,
         evictor: &scene.holds[0].spec.evictor,
-        grace_period_seconds: None,
+        grace_period_seconds: scene.holds[0].spec.grace_period_seconds,
     };
     let facts = Facts {
         synced: true,
@@ -441,6 +441,20 @@ fn hold_starts_only_if_it_can_succeed_or_a_budget_blocks_the_pod() {
 }
 
 #[test]
+fn azure_spot_notice_leaves_no_time_for_a_hold() {
+    let tainted = drained(1).with(|scene| node(scene).notice = Some(SignedDuration::from_secs(20)));
+    let untainted = drained(1).with(|scene| {
+        let user = "system:serviceaccount:kube-system:aks-node-termination-handler";
+        scene.holds[0].spec.evictor = user.into();
+    });
+
+    for scene in [tainted, untainted] {
+        let response = first_response(&scene, BudgetEffect::None, true);
+        assert_eq!(response, Answer::Allow(Allowed::DeadlinePassed));
+    }
+}
+
+#[test]
 fn deadline_leaves_the_client_and_the_pod_their_time() {
     struct Case {
         name: &'static str,
@@ -479,6 +493,14 @@ fn deadline_leaves_the_client_and_the_pod_their_time() {
             name: "an old cordon of a Spot instance",
             change: |scene| on_spot_instance(scene, -3600),
             second: 55,
+        },
+        Case {
+            name: "the eviction has a longer grace period",
+            change: |scene| {
+                on_spot_instance(scene, -3600);
+                scene.holds[0].spec.grace_period_seconds = Some(100);
+            },
+            second: 15,
         },
     ];
 

@@ -10,6 +10,7 @@ mod belay;
 mod client;
 mod drain;
 mod judge;
+mod lock;
 mod members;
 mod scenario;
 
@@ -21,6 +22,10 @@ use self::scenario::Scenario;
 
 /// The number of seeds that take about a minute in CI.
 const DEFAULT_SEEDS: u64 = 2500;
+
+/// Later seeds that have failed: a hold that starts before the Deployment is observed, with a full quota, and a client that
+/// does not retry, with a budget that a rollout has opened.
+const REGRESSIONS: [u64; 2] = [9121, 12405];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
@@ -34,8 +39,19 @@ fn drain_with_belay_is_never_worse_than_a_plain_drain() {
     let first = number_from_env("BELAY_COMPARISON_SEED", 0);
     let count = number_from_env("BELAY_COMPARISONS", DEFAULT_SEEDS);
 
+    check(first..first + count);
+}
+
+#[test]
+fn seeds_that_have_failed_pass() {
+    check(REGRESSIONS.into_iter());
+}
+
+fn check(seeds: impl Iterator<Item = u64> + Clone) {
+    let count = seeds.clone().count();
+
     let mut seeds_by_harm: BTreeMap<Harm, Vec<u64>> = BTreeMap::new();
-    for seed in first..first + count {
+    for seed in seeds {
         let scenario = Scenario::draw(seed);
         let plain = Drain::plain(&scenario).run();
         let held = Drain::with_belay(&scenario).run();

@@ -112,7 +112,7 @@ impl Drain<'_> {
             uid: None,
             dry_run: false,
             evictor: user,
-            grace_period_seconds: None,
+            grace_period_seconds: self.scenario.eviction_grace,
         };
         let facts = Facts {
             synced: true,

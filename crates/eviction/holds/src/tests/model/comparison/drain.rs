@@ -9,8 +9,9 @@ use belay_testing::after;
 
 use super::belay::Belay;
 use super::client::{NodeDrain, State};
+use super::lock::Lock;
 use super::members::{self, Member};
-use super::scenario::{Capacity, Change, Client, Interruption, NOTICE, Scenario};
+use super::scenario::{Capacity, Change, Client, Interruption, Scenario};
 use crate::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use crate::testing::cluster::{Api, NODES};
 use crate::view::{NodeTraits, NodeView, PodView, Starting, Startup, TemplateView};
@@ -48,6 +49,7 @@ pub(super) struct Drain<'a> {
     pub(super) quota: Option<usize>,
     /// How many pods each node can run. A node without an entry has no limit.
     capacity: BTreeMap<&'static str, usize>,
+    lock: Lock,
     clients: Vec<NodeDrain>,
     pub(super) belay: Option<Belay>,
     pub(super) outcome: Outcome,
@@ -63,6 +65,7 @@ impl<'a> Drain<'a> {
         let mut drain = Self {
             scenario,
             time: FIRST_SECOND,
+            lock: Lock::held_by(&api.pods[0]),
             api,
             members: vec![Member::bound(NODES[0], -3600); member_count],
             launch_ends_at: None,
@@ -144,7 +147,7 @@ impl<'a> Drain<'a> {
         {
             self.apply_change(change);
         }
-        if self.time == NOTICE && self.scenario.interruption.is_some() {
+        if self.scenario.interruption.map(Interruption::notice) == Some(self.time) {
             self.terminate_node();
         }
     }
@@ -159,13 +162,14 @@ impl<'a> Drain<'a> {
             (Client::Karpenter, _) => Some(taints::DISRUPTED),
             (Client::ClusterAutoscaler, _) => Some(taints::TO_BE_DELETED),
             (_, Some(Interruption::Tainted)) => Some("aws-node-termination-handler/spot-itn"),
+            (_, Some(Interruption::Short)) => Some("aks-node-termination-handler/preempt"),
             _ => None,
         };
         let node = NodeView {
             unschedulable: !client.is_autoscaler(),
             taints: taint.into_iter().map(Into::into).collect(),
             traits: NodeTraits {
-                is_aws_spot: interruption.is_some(),
+                is_aws_spot: interruption.is_some_and(|it| it != Interruption::Short),
                 is_in_node_group: client.is_autoscaler(),
                 cordon_manager: Some(client.field_manager().into()),
             },
@@ -196,7 +200,7 @@ impl<'a> Drain<'a> {
 
     /// Stops the machine of `node-1`. A new machine with the same volumes replaces it like a rebooted one.
     fn terminate_node(&mut self) {
-        let shutdown = self.scenario.workload.shutdown();
+        let shutdown = self.scenario.shutdown();
         for pod in &mut self.api.pods {
             if pod.view.node.as_deref() == Some(NODES[0]) {
                 let lost = pod.gone_at.map_or(shutdown, |at| at - self.time);
@@ -276,7 +280,9 @@ impl<'a> Drain<'a> {
         let pod = &self.api.pods[index].view;
         let healthy = self.api.pods.iter().filter(|pod| is_endpoint(&pod.view));
         let remaining = healthy.count() - usize::from(is_endpoint(pod));
-        pod.node.is_some() && remaining < self.scenario.min_available()
+        // With `maxUnavailable: 1`, a single replica's budget allows no eviction while no pod is healthy.
+        let is_exhausted = self.scenario.is_locked() && remaining == 0 && !is_endpoint(pod);
+        pod.node.is_some() && (remaining < self.scenario.min_available() || is_exhausted)
     }
 
     fn run_kubernetes(&mut self) {
@@ -301,6 +307,7 @@ impl<'a> Drain<'a> {
             .map(|(node, limit)| (*node, limit.saturating_sub(self.members_on(node))))
             .collect();
         self.set_startups();
+        self.stop_crashed_pods();
         self.api.run_pods(time);
         self.report_startups();
         self.schedule_members();
@@ -331,6 +338,7 @@ impl<'a> Drain<'a> {
             .as_deref()
             .is_some_and(|hash| hash.starts_with("r2"));
         self.scenario.startup.crashes
+            || (self.scenario.is_locked() && !self.lock.is_held_by(pod))
             || (is_of_rollout && self.scenario.change() == Some(Change::FailingRollout))
     }
 
@@ -338,9 +346,24 @@ impl<'a> Drain<'a> {
         let has_dependency = self.scenario.neighbor.is_some_and(|it| it.is_dependency);
         let is_blocked = has_dependency && !self.members[0].is_ready(self.time);
 
+        let mut seconds = self.scenario.startup.seconds;
+        if self.scenario.is_locked() {
+            self.lock.update(&self.api.pods, self.time);
+            seconds += self.lock.awaited_for();
+        }
+
         for index in 0..self.api.pods.len() {
             let can_start = !is_blocked && !self.crashes(&self.api.pods[index].view);
-            self.api.pods[index].startup = can_start.then_some(self.scenario.startup.seconds);
+            self.api.pods[index].startup = can_start.then_some(seconds);
+        }
+    }
+
+    /// A pod without a running container needs no grace period.
+    fn stop_crashed_pods(&mut self) {
+        for pod in &mut self.api.pods {
+            if pod.view.terminating && pod.view.problem.is_some() {
+                pod.gone_at = Some(self.time);
+            }
         }
     }
 
@@ -356,12 +379,14 @@ impl<'a> Drain<'a> {
             if pod.view.ready_since.is_some() {
                 pod.view.startup = Startup::Took((self.time - pod.bound_at) as u32);
                 pod.view.unready_since = None;
-            } else if pod.view.startup == Startup::Unknown {
+                pod.view.problem = None;
+            } else {
                 pod.view.unready_since = Some(after(pod.bound_at));
                 pod.view.problem = crashes.then(|| "CrashLoopBackOff".into());
                 pod.view.startup = Startup::Underway(Box::new(Starting {
                     since: after(pod.bound_at),
                     is_failing: crashes,
+                    is_backing_off: crashes,
                     ..Starting::default()
                 }));
             }
@@ -424,7 +449,7 @@ fn running_deployment(scenario: &Scenario) -> Api {
         workload, startup, ..
     } = *scenario;
 
-    let mut api = Api::new(workload.min_ready as i32, workload.shutdown());
+    let mut api = Api::new(workload.min_ready as i32, scenario.shutdown());
     api.deployment.replicas = workload.replicas;
     api.deployment.template = TemplateView {
         lacks_pre_stop_hook: !workload.has_pre_stop_hook,

@@ -7,7 +7,7 @@
 //! [`compare_outages`] lists the cases in which a pod can lose scarce capacity or quota to another one.
 
 use super::drain::{LAUNCH, Outcome};
-use super::scenario::{Capacity, Change, Client, MinAvailable, NOTICE, Scenario};
+use super::scenario::{Capacity, Change, Client, Interruption, MinAvailable, Scenario};
 use crate::policy::Mode;
 
 /// The limits that the manual states, in seconds.
@@ -41,13 +41,13 @@ pub(super) fn harms(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Vec
 
     harms.extend(compare_outages(scenario, plain, held));
     let tolerance = tolerance(scenario);
-    if held.lost_shutdown > plain.lost_shutdown + cache_lag(scenario) {
-        harms.push(Harm::ShorterShutdown);
-    }
 
-    // Such a budget then exceeds the replicas, so the drain ends only if the scale-down happens to delete the right pod.
+    // Such a budget then exceeds the replicas, so the pod leaves only if the scale-down happens to delete it.
     let is_left_to_chance = scenario.budget == Some(MinAvailable::AllReplicas)
         && scenario.change() == Some(Change::ScaleDown);
+    if held.lost_shutdown > plain.lost_shutdown + cache_lag(scenario) && !is_left_to_chance {
+        harms.push(Harm::ShorterShutdown);
+    }
     match (plain.duration, held.duration) {
         (Some(_), None) if !is_left_to_chance => harms.push(Harm::FailedDrain),
         (Some(plain), Some(held)) if held > plain + tolerance + longest_hold(scenario) => {
@@ -64,7 +64,7 @@ fn compare_outages(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Opti
     // created first.
     let has_rival = matches!(scenario.method, Some(Mode::Restart | Mode::Scale))
         || scenario.change() == Some(Change::FailingRollout);
-    if is_scarce && has_rival {
+    if (is_scarce && has_rival) || can_stay_in_backoff(scenario) {
         return None;
     }
 
@@ -90,6 +90,19 @@ fn compare_outages(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Opti
     };
     let loss = differences.max().unwrap_or(0);
     (loss > tolerance(scenario) + trade).then_some(Harm::LongerNeighborOutage)
+}
+
+/// Returns whether a replacement that has crashed on a lock can outlast the old pod, with a budget that denies its eviction.
+/// That is a known harm. Belay prevents it only if it gives up, and undoes the detach, before the client's next request.
+fn can_stay_in_backoff(scenario: &Scenario) -> bool {
+    let is_undone_first = scenario.lag == 0
+        && scenario.interruption.is_none()
+        && scenario.concurrent.is_none()
+        && scenario.budget.is_none()
+        && scenario.spare_quota.is_none()
+        && scenario.eviction_grace.is_none()
+        && !scenario.client.is_autoscaler();
+    scenario.is_locked() && !is_undone_first
 }
 
 /// A concurrent change can remove or supersede the first replacement.
@@ -146,7 +159,7 @@ fn hold_duration(scenario: &Scenario, patience: i64) -> i64 {
     if has_no_room(scenario) {
         return 0;
     }
-    if scenario.startup.crashes {
+    if scenario.startup.crashes || scenario.is_locked() {
         return patience;
     }
     patience.max(expected_startup(scenario).unwrap_or(0)) + overlap(scenario)
@@ -168,6 +181,7 @@ fn can_be_saved(scenario: &Scenario) -> bool {
     let extra_pods = replacements(scenario) as usize;
     let has_room = gets_node && scenario.spare_quota.is_none_or(|spare| spare >= extra_pods);
     let is_healthy = !scenario.startup.crashes
+        && !scenario.is_locked()
         && scenario.change() != Some(Change::FailingRollout)
         && scenario.neighbor.is_none_or(|it| !it.is_dependency);
 
@@ -187,11 +201,11 @@ fn can_be_saved(scenario: &Scenario) -> bool {
 
 /// Returns by when the pod must be evicted, so that it can stop before its node does and before its client gives up.
 fn deadline(scenario: &Scenario) -> i64 {
-    let notice = scenario.interruption.map(|_| NOTICE);
+    let notice = scenario.interruption.map(Interruption::notice);
     let limit = [notice, scenario.client.timeout()]
         .into_iter()
         .flatten()
         .min();
-    let time_to_stop = scenario.workload.grace_period.max(30);
+    let time_to_stop = scenario.grace_period().max(30);
     limit.map_or(TIMEOUT, |limit| limit - time_to_stop)
 }

@@ -25,6 +25,11 @@ pub(super) struct Scenario {
     pub(super) lag: u8,
     /// A change by another client, and when it happens.
     pub(super) concurrent: Option<(Change, i64)>,
+    /// The `gracePeriodSeconds` of the evictions.
+    pub(super) eviction_grace: Option<i64>,
+    /// A single replica's new pod crashes while another pod has a lock. Its budget has `maxUnavailable: 1`, unless it has
+    /// another one.
+    pub(super) has_lock: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,16 +90,26 @@ pub(super) enum Client {
     Karpenter,
 }
 
-/// The node is an AWS Spot instance, and terminates [`NOTICE`] after the drain has started.
+/// The node is a Spot instance, and gets its notice when the drain starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Interruption {
     /// AWS Node Termination Handler taints the node.
     Tainted,
-    /// Only a label shows that the node is a Spot instance.
+    /// Only a label shows that the node is a Spot instance on AWS.
     Unannounced,
+    /// The handler of an Azure Spot VM taints the node.
+    Short,
 }
 
-pub(super) const NOTICE: i64 = 120;
+impl Interruption {
+    /// Returns when the node terminates.
+    pub(super) fn notice(self) -> i64 {
+        match self {
+            Self::Tainted | Self::Unannounced => 120,
+            Self::Short => 30,
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
@@ -118,7 +133,12 @@ impl Scenario {
             Client::ClusterAutoscaler,
             Client::Karpenter,
         ]);
-        let interruption = sometimes(rng, 5, &[Interruption::Tainted, Interruption::Unannounced]);
+        let interruptions = [
+            Interruption::Tainted,
+            Interruption::Unannounced,
+            Interruption::Short,
+        ];
+        let interruption = sometimes(rng, 5, &interruptions);
         let changes = [
             Change::Rollout,
             Change::FailingRollout,
@@ -146,6 +166,26 @@ impl Scenario {
             lag: rng.choose(&[0, 0, 1, 2]),
             concurrent: sometimes(rng, 3, &changes)
                 .map(|change| (change, rng.choose(&[-90, -5, 0, 1, 3, 10, 40]))),
+            eviction_grace: sometimes(rng, 8, &[110]),
+            has_lock: rng.one_in(8),
+        }
+    }
+
+    pub(super) fn is_locked(&self) -> bool {
+        self.has_lock && self.workload.replicas == 1
+    }
+
+    /// Returns the grace period of an evicted pod.
+    pub(super) fn grace_period(&self) -> i64 {
+        self.eviction_grace.unwrap_or(self.workload.grace_period)
+    }
+
+    /// Returns how long a pod takes to stop. The model does not tell an eviction from another deletion.
+    pub(super) fn shutdown(&self) -> i64 {
+        if self.workload.needs_grace_period {
+            self.grace_period()
+        } else {
+            2
         }
     }
 
@@ -177,15 +217,6 @@ impl Application {
             has_pre_stop_hook: rng.one_in(2),
             grace_period: rng.choose(&[10, 30, 30, 90]),
             needs_grace_period: rng.one_in(2),
-        }
-    }
-
-    /// Returns how long a pod takes to stop.
-    pub(super) fn shutdown(self) -> i64 {
-        if self.needs_grace_period {
-            self.grace_period
-        } else {
-            2
         }
     }
 }
