@@ -99,7 +99,7 @@ fn controller_actions(webhook: &Webhook, now: Timestamp) -> Vec<Action> {
             holds,
             live: None,
             outlook: None,
-            preflight: None,
+            preflight: Some(&handover::plan::Preflight::default()),
             trials: &[],
             refused: None,
             rules: &HandoverRules::default(),
