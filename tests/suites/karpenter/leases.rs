@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::busy_support::{self, set_activity};
 use crate::karpenter::scene::{NEVER, PATIENCE, cluster, launches, patch_pool};
-use crate::support::{events_with, hold_in_phase, hold_of, holds, protected_web};
+use crate::support::{SOON, events_with, hold_in_phase, hold_of, holds, protected_web};
 
 /// Longer than Karpenter needs to launch a node for a held pod.
 const STARTUP: Duration = Duration::from_secs(20);
@@ -190,7 +190,13 @@ fn detached_pod_that_takes_a_job_causes_no_extra_node() {
 
         set_activity(ns, &pod.name, "working").await?;
         gate.open();
-        hold_in_phase(ns, &pod, "Released").await?;
+        ns.eventually("the pod is handed over", SOON, async || {
+            let holds = holds(ns).await?;
+            let mut outcomes = holds.iter().map(|hold| &hold["status"]["outcome"]);
+            ensure!(outcomes.any(|outcome| outcome == "HandedOver"), "{holds:?}");
+            Ok(())
+        })
+        .await?;
         // The lease from before the release has expired after two renewals.
         wait_for_renewal(ns, &pod).await?;
         wait_for_renewal(ns, &pod).await?;
