@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 
 use super::{Need, cache_dir, lock, which};
 
-const COMMIT: &str = "6cf3dba2";
+const COMMIT: &str = "eeb87093";
 
 /// A dev profile that builds quickly.
 const PROFILE: [&str; 4] = [
