@@ -82,16 +82,9 @@ fn current_deadline(input: &Input<'_>, hold: &HoldView) -> Timestamp {
 
 /// Returns the earliest limit of a hold other than its timeout.
 pub(crate) fn latest_release(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
-    let limit = node_removal::earlier(
+    node_removal::earlier(
         workload.final_deadline(hold),
         default_policy::deadline(workload, hold),
-    )?;
-    let reserved = default_policy::added_time_to_stop(workload, hold);
-    Some(
-        limit
-            .saturating_sub(reserved)
-            .unwrap_or(limit)
-            .max(Timestamp::UNIX_EPOCH),
     )
 }
 

@@ -85,7 +85,7 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     if has_short_notice(workload, hold) {
         return Some(hold.requested_at);
     }
-    let grace_period = workload.deployment.template.grace_period_seconds;
+    let grace_period = workload.grace_seconds(hold);
 
     let patience = hold.client().and_then(|it| patience(it, grace_period));
     let gives_up_at = patience.and_then(|patience| hold.requested_at.checked_add(patience).ok());
@@ -102,17 +102,6 @@ fn has_short_notice(workload: &Workload<'_>, hold: &HoldSpec) -> bool {
     let removal = workload.node_removals.get(&*hold.victim_node);
     let notice = removal.and_then(|removal| removal.notice);
     hold.trigger == HoldTrigger::Eviction && notice.is_some_and(|it| it < DEFAULT_GRACE_PERIOD)
-}
-
-/// Returns how much longer than its own time to stop the pod can need, because the eviction specifies a grace period.
-pub(super) fn added_time_to_stop(workload: &Workload<'_>, hold: &HoldSpec) -> SignedDuration {
-    if !workload.must_do_no_harm() {
-        return SignedDuration::ZERO;
-    }
-
-    let own = node_removal::time_to_stop(workload.deployment.template.grace_period_seconds);
-    let requested = node_removal::time_to_stop(hold.grace_period_seconds);
-    requested.saturating_sub(own).max(SignedDuration::ZERO)
 }
 
 /// Returns how long a pod can be held so that its client still succeeds, or `None` if that has no known timeout.
@@ -232,8 +221,9 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
         && !pauses
 }
 
-/// Returns whether a budget denies the eviction of a pod now, until Belay adds another one.
-pub fn is_blocked_by_budget(workload: &Workload<'_>) -> bool {
+/// Returns whether a budget denies the eviction of a pod now, until Belay adds another one. Unlike
+/// [`Workload::must_do_no_harm`], this changes when the extra pod is ready, so no deadline can depend on it.
+pub(crate) fn is_blocked_by_budget(workload: &Workload<'_>) -> bool {
     let ready = workload
         .active_pods()
         .filter(|pod| pod.ready_since.is_some());

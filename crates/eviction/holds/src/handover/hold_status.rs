@@ -109,21 +109,21 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
 pub(super) fn release(
     hold: &HoldView,
     outcome: Outcome,
-    message: String,
+    message: &str,
     now: Timestamp,
 ) -> Vec<Action> {
-    let note = format!(
-        "Released the eviction hold on pod {}: {message}",
-        hold.spec.victim_name
-    );
     let update = Action::UpdateHold {
         hold: hold.object(),
-        status: hold.status.released(outcome, message, now),
+        status: hold.status.released(outcome, message.to_owned(), now),
     };
     if outcome == Outcome::HandedOver {
         return vec![update];
     }
 
+    let note = format!(
+        "Released the eviction hold on pod {}: {message}",
+        hold.spec.victim_name
+    );
     let (reason, warning) = if outcome.is_failure() {
         ("HandoverFailed", true)
     } else {

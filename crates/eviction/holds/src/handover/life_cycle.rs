@@ -40,7 +40,7 @@ pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Pla
     let Some((workload, settings)) = input.protected_workload() else {
         for hold in input.open_holds() {
             let (outcome, message) = without_protection(input, hold);
-            plan.add(release(hold, outcome, message, input.now));
+            plan.add(release(hold, outcome, &message, input.now));
         }
         return;
     };
@@ -65,7 +65,9 @@ pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Pla
         }
         match life_cycle.next(&mut *method, hold, victim, plan) {
             Next::Continue(hold) => open.push(*hold),
-            Next::Release(outcome, message) => plan.add(release(hold, outcome, message, input.now)),
+            Next::Release(outcome, message) => {
+                plan.add(release(hold, outcome, &message, input.now))
+            }
         }
     }
     method.advance(open, plan);

@@ -210,6 +210,10 @@ impl<'a> Workload<'a> {
     /// Returns until when the workload's pods can be held on a node. Returns `None` if the node is not being removed,
     /// or if its removal waits for them.
     pub fn node_deadline(&self, node: &str) -> Option<Timestamp> {
+        self.node_deadline_for(node, self.deployment.template.grace_period_seconds)
+    }
+
+    fn node_deadline_for(&self, node: &str, grace_seconds: Option<i64>) -> Option<Timestamp> {
         let group = self
             .pods
             .first()
@@ -217,17 +221,22 @@ impl<'a> Workload<'a> {
             .unwrap_or_default();
         let removal = self.node_removals.get(node)?;
 
-        let before_notice_ends = self.grace_before_notice_ends(node, removal.since);
+        let before_notice_ends = self.grace_before_notice_ends(node, removal.since, grace_seconds);
         node_removal::earlier(
             removal.notice_end_for(before_notice_ends, group),
-            removal.grace_deadline_for(self.deployment.template.grace_period_seconds),
+            removal.grace_deadline_for(grace_seconds),
         )
     }
 
-    /// Returns the grace period that a notice period reserves for the workload's pods on `node`. An owner's consent
+    /// Returns how much of the grace period a notice period reserves for the workload's pods on `node`. An owner's consent
     /// shortens it for the last pods. A pod that became ready after `noticed_at` is ignored, so that a replacement moves no deadline.
-    pub fn grace_before_notice_ends(&self, node: &str, noticed_at: Timestamp) -> Option<i64> {
-        let seconds = self.deployment.template.grace_period_seconds?;
+    fn grace_before_notice_ends(
+        &self,
+        node: &str,
+        noticed_at: Timestamp,
+        grace_seconds: Option<i64>,
+    ) -> Option<i64> {
+        let seconds = grace_seconds?;
 
         let has_pod_elsewhere = self.active_pods().any(|pod| {
             let other_node = pod.node.as_deref().filter(|other| *other != node);
@@ -240,15 +249,28 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// Returns the grace period that a hold's deadlines leave its pod. An eviction can specify a longer one than the pod.
+    pub(super) fn grace_seconds(&self, hold: &HoldSpec) -> Option<i64> {
+        let own = self.deployment.template.grace_period_seconds;
+        if self.must_do_no_harm() {
+            own.max(hold.grace_period_seconds)
+        } else {
+            own
+        }
+    }
+
     /// Like [`Self::node_deadline`] for a hold's node, but also limited by the client that started the hold.
     pub fn final_deadline(&self, hold: &HoldSpec) -> Option<Timestamp> {
+        let node = &hold.victim_node;
+        let grace_seconds = self.grace_seconds(hold);
+
         let by_client = node_removal::client_deadline(
             &hold.evictor,
             hold.tainted_by,
             hold.requested_at,
-            self.grace_before_notice_ends(&hold.victim_node, hold.requested_at),
+            self.grace_before_notice_ends(node, hold.requested_at, grace_seconds),
         );
-        node_removal::earlier(self.node_deadline(&hold.victim_node), by_client)
+        node_removal::earlier(self.node_deadline_for(node, grace_seconds), by_client)
     }
 
     pub(super) fn is_drained_by_karpenter(&self, pod: &PodView) -> bool {

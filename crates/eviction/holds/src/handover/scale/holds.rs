@@ -223,7 +223,7 @@ fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> b
 
 /// Releases the hold because enough other pods are available.
 pub(super) fn handed_over(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::HandedOver, ENOUGH_PODS.to_owned(), now)
+    release(hold, Outcome::HandedOver, ENOUGH_PODS, now)
 }
 
 /// Returns whether all desired replicas are available.

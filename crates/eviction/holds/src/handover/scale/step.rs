@@ -225,7 +225,7 @@ impl ScaleReconciler<'_> {
         if hold.status.reverted_at.is_some() {
             let why =
                 "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
-            return release(hold, Outcome::Reverted, why.to_owned(), self.now);
+            return release(hold, Outcome::Reverted, why, self.now);
         }
 
         let status = HoldStatus {
@@ -369,7 +369,7 @@ impl ScaleReconciler<'_> {
                 steps.extend(proactive::cancel_handover(self.workload, hold));
             } else {
                 let why = hold.status.ending_message(ABANDONED);
-                steps.extend(release(hold, Outcome::Abandoned, why, self.now));
+                steps.extend(release(hold, Outcome::Abandoned, &why, self.now));
             }
         }
         steps
@@ -724,12 +724,7 @@ impl ScaleReconciler<'_> {
         let why = "the replica count was overwritten twice; check whether a GitOps tool resets it";
         let mut steps = vec![self.scale_target.write(self.scale_target.number, None)];
         for open in &self.victims.open {
-            steps.extend(release(
-                open.hold,
-                Outcome::Reverted,
-                why.to_owned(),
-                self.now,
-            ));
+            steps.extend(release(open.hold, Outcome::Reverted, why, self.now));
         }
         steps
     }
