@@ -308,7 +308,7 @@ fn ignored_client(
     if rules.ignores_evictor(user) || policy::evictor_matches(&settings.ignore_evictors, user) {
         return Some(Allowed::IgnoredEvictor);
     }
-    if !settings.is_default_policy() || default_policy::is_blocked_by_budget(workload) {
+    if !default_policy::is_only_obstacle(workload) {
         return None;
     }
     default_policy::client_without_retries(settings, user, workload.removal_of(victim))

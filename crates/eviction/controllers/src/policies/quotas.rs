@@ -3,6 +3,9 @@
 //! The replacement is assumed to use as much quota as a running pod. Unlike the template, that pod has the defaults of
 //! LimitRanges and the containers that webhooks inject.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -50,6 +53,38 @@ pub async fn read_spec(
     })
 }
 
+/// Returns the pod spec of each StatefulSet that lacks pods after an eviction, and how many it lacks.
+async fn evicted_members(
+    client: &Client,
+    index: &Index,
+    namespace: &str,
+) -> Result<Vec<(PodSpec, u32)>, ApplyError> {
+    let api = Api::<StatefulSetPods>::namespaced(client.clone(), namespace);
+    let description = format!("the StatefulSets in namespace {namespace}");
+
+    let mut members = Vec::new();
+    for set in with_timeout(description, api.list(&ListParams::default())).await? {
+        let desired = set.spec.replicas.unwrap_or(1);
+        let missing = desired.saturating_sub(set.status.replicas.unsigned_abs());
+        if missing > 0 && index.has_evicted_member(namespace, &set.name_any()) {
+            members.push((set.spec.template.spec, missing));
+        }
+    }
+    Ok(members)
+}
+
+/// Returns why the quotas reject one of these pods, given as specs with a count of at least 1.
+fn first_rejection(mut quotas: Vec<ResourceQuota>, pods: &[(PodSpec, u32)]) -> Option<String> {
+    for (spec, count) in pods {
+        reserve_quota(&mut quotas, spec, count.saturating_sub(1));
+        if let Some(why) = rejects_another_pod(&quotas, spec) {
+            return Some(why);
+        }
+        reserve_quota(&mut quotas, spec, 1);
+    }
+    None
+}
+
 /// The cached ResourceQuotas by namespace and name. A change enqueues the namespace's policies. Cheap to clone.
 #[derive(Clone)]
 pub struct Quotas {
@@ -94,19 +129,28 @@ impl Quotas {
             return Ok(None);
         }
 
-        let api = Api::<StatefulSetPods>::namespaced(client.clone(), namespace);
-        let description = format!("the StatefulSets in namespace {namespace}");
-        for set in with_timeout(description, api.list(&ListParams::default())).await? {
-            if !index.has_evicted_member(namespace, &set.name_any()) {
-                continue;
-            }
-            let desired = set.spec.replicas.unwrap_or(1);
-            let missing = desired.saturating_sub(set.status.replicas.unsigned_abs());
-            reserve_quota(&mut quotas, &set.spec.template.spec, missing);
+        for (spec, missing) in evicted_members(client, index, namespace).await? {
+            reserve_quota(&mut quotas, &spec, missing);
         }
 
         let spec = read_spec(client, namespace, sample).await?;
         Ok(rejects_another_pod(&quotas, &spec))
+    }
+
+    /// Returns why a quota has no room for all evicted members of the namespace's StatefulSets.
+    pub async fn reject_members(
+        &self,
+        client: &Client,
+        index: &Index,
+        namespace: &str,
+    ) -> Result<Option<String>, ApplyError> {
+        let quotas = self.in_namespace(namespace);
+        if quotas.is_empty() {
+            return Ok(None);
+        }
+
+        let members = evicted_members(client, index, namespace).await?;
+        Ok(first_rejection(quotas, &members))
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {

@@ -79,7 +79,7 @@ pub(super) fn end_of_hold(exemption: &Allowed) -> (Outcome, &'static str) {
 /// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
 /// has no signal.
 pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
-    if !workload.must_do_no_harm() {
+    if !is_only_obstacle(workload) {
         return None;
     }
     if has_short_notice(workload, hold) {
@@ -221,14 +221,14 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
         && !pauses
 }
 
-/// Returns whether a budget denies the eviction of a pod now, until Belay adds another one. Unlike
-/// [`Workload::must_do_no_harm`], this changes when the extra pod is ready, so no deadline can depend on it.
-pub(crate) fn is_blocked_by_budget(workload: &Workload<'_>) -> bool {
+/// Returns whether the default policy is all that delays an eviction. A budget that needs an extra pod denies the eviction
+/// anyway, until that pod is ready.
+pub(crate) fn is_only_obstacle(workload: &Workload<'_>) -> bool {
     let ready = workload
         .active_pods()
         .filter(|pod| pod.ready_since.is_some());
-    let replicas = workload.deployment.replicas.unsigned_abs() as usize;
-    workload.budget == BudgetEffect::NeedsExtraPod && ready.count() <= replicas
+    let has_extra_pod = ready.count() > workload.deployment.replicas.unsigned_abs() as usize;
+    workload.must_do_no_harm() || (workload.consent == Consent::Default && has_extra_pod)
 }
 
 /// Returns whether no pod may be added, because it would exceed `maxSurge`.

@@ -25,7 +25,7 @@ use super::endpoint_removal::{self, Step};
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
-use super::{default_policy, min_ready, startup};
+use super::{backoff, default_policy, min_ready, startup};
 use crate::action::{Action, Detachment};
 use crate::drain::is_unrequested;
 use crate::policy::Settings;
@@ -256,6 +256,16 @@ impl<'a> Method<'a> for Detach<'a> {
     /// A detached pod is evicted only after its release.
     fn has_removed(&self, _: &HoldView) -> bool {
         false
+    }
+
+    /// Returns a single replica whose replacement crashes, for example on a lock, so that its ReplicaSet deletes that
+    /// replacement. It would otherwise remain in its backoff, and a budget could deny its eviction.
+    fn undo(&self, pod: &PodView) -> Option<Action> {
+        let workload = self.workload;
+        let is_crashing = self.settings.is_default_policy()
+            && workload.deployment.replicas == 1
+            && workload.active_pods().any(backoff::is_backing_off);
+        (is_crashing && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
     }
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {

@@ -19,7 +19,7 @@ use super::restart::Restart;
 use super::scale::Scale;
 use super::situation::Workload;
 use super::wait::{self, Wait};
-use super::{deadlines, default_policy, last_pod, preflight, proactive, step};
+use super::{deadlines, default_policy, last_pod, min_ready, preflight, proactive, step};
 use crate::answer::Held;
 use crate::drain::is_unrequested;
 use crate::policy::{Mode, Settings, Unsupported};
@@ -66,7 +66,11 @@ pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Pla
         match life_cycle.next(&mut *method, hold, victim, plan) {
             Next::Continue(hold) => open.push(*hold),
             Next::Release(outcome, message) => {
-                plan.add(release(hold, outcome, &message, input.now))
+                let mut steps = release(hold, outcome, &message, input.now);
+                if outcome.is_failure() {
+                    steps.extend(victim.and_then(|victim| method.undo(victim)));
+                }
+                plan.add(steps);
             }
         }
     }
@@ -126,7 +130,14 @@ impl<'a> LifeCycle<'a> {
         if let Stage::Ended(outcome, message) = stage {
             return Next::Release(outcome, message);
         }
-        if input.now >= hold.spec.deadline {
+        if let Some(harm) = preflight::harm_of_rollout(input) {
+            return Next::Release(Outcome::Failed, harm);
+        }
+
+        // The webhook allows the eviction at the deadline, so an undo must start earlier.
+        let is_undo_due =
+            method.undo(victim).is_some() && !min_ready::has_time_to_wait(hold, input.now, plan);
+        if input.now >= hold.spec.deadline || is_undo_due {
             let why = deadlines::describe_timeout(workload, hold);
             return Next::Release(Outcome::Expired, hold.status.ending_message(&why));
         }

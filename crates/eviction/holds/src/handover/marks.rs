@@ -19,7 +19,7 @@ use super::detach::{desired_pods, is_still_replaced, superseded_by};
 use super::plan::{Input, Plan};
 use super::progress::later;
 use super::situation::Workload;
-use super::{backoff, default_policy, do_not_disrupt, endpoint_removal};
+use super::{default_policy, do_not_disrupt, endpoint_removal};
 use crate::action::Action;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
 use crate::policy::Settings;
@@ -307,22 +307,15 @@ impl ReleasedPod<'_> {
             .is_some_and(|deadline| deadline <= self.now)
     }
 
-    /// Returns whether the replacement of a detached pod is in a backoff that returning the pod ends.
+    /// Returns whether the API server rejects the replacement of a detached pod.
     ///
     /// A ReplicaSet whose pods are rejected retries less and less often, and does not observe the deletion of a detached
-    /// pod. With its pod back, it creates the replacement as soon as quota is free. It also deletes a single replica's
-    /// replacement that crashes, for example on a lock. A budget could deny that pod's eviction.
+    /// pod. Returning the pod resets that backoff, so the replacement is created as soon as quota is free.
     fn lacks_replacement(&self) -> bool {
-        let workload = self.workload;
-        let replica_set = workload.replica_set_of(self.pod);
+        let replica_set = self.workload.replica_set_of(self.pod);
         let is_rejected =
-            replica_set.is_some_and(|set| set.failure.is_some() && workload.lacks_pods(set));
-
-        let is_single = workload.deployment.replicas == 1;
-        let is_crashing = workload.must_do_no_harm()
-            && is_single
-            && workload.active_pods().any(backoff::is_backing_off);
-        (is_rejected || is_crashing) && !self.is_handed_over() && !self.is_node_terminating()
+            replica_set.is_some_and(|set| set.failure.is_some() && self.workload.lacks_pods(set));
+        is_rejected && !self.is_handed_over() && !self.is_node_terminating()
     }
 
     /// Returns whether a detached pod must be evicted, even if its drain was canceled.

@@ -16,6 +16,11 @@ pub(super) trait Method<'a> {
     /// Returns whether the method has removed the hold's pod, which no longer runs.
     fn has_removed(&self, hold: &HoldView) -> bool;
 
+    /// Returns the write that must take back a failed handover before the pod's eviction, if there is one.
+    fn undo(&self, _pod: &PodView) -> Option<Action> {
+        None
+    }
+
     /// Starts or continues the handovers, and writes the status of each hold.
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan);
 }

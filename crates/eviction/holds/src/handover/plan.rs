@@ -101,13 +101,15 @@ pub struct Plan {
     pub needs_trials: Vec<TrialQuery>,
 }
 
-/// What must be read before a handover starts.
+/// What must be read before a handover starts or continues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PreflightQuery {
     /// The write to try as a dry run.
     pub first_write: Option<Action>,
     /// The name of a pod that uses as much quota as the extra pod would.
     pub quota_sample: Option<String>,
+    /// Whether to check that the evicted members of StatefulSets fit into the quota.
+    pub checks_members: bool,
     pub needs_karpenter_version: bool,
 }
 
@@ -117,6 +119,8 @@ pub struct Preflight {
     pub is_first_write_rejected: bool,
     /// Why a quota would reject the extra pod once the pods that it lacks now have returned.
     pub quota_rejection: Option<String>,
+    /// Why a quota would reject an evicted member of a StatefulSet.
+    pub member_rejection: Option<String>,
     /// Karpenter ignores a duration in `do-not-disrupt`.
     pub is_karpenter_outdated: bool,
 }

@@ -1,4 +1,4 @@
-//! The checks before a workload's first replacement is started. They need facts that are not cached.
+//! The checks that a handover does no harm, above all before it starts. They need facts that are not cached.
 
 use super::plan::{Input, PreflightQuery};
 use super::situation::Workload;
@@ -20,9 +20,14 @@ pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
     let must_fit_quota = workload.must_do_no_harm() && !has_begun;
     let sample = quota_sample(workload).filter(|_| must_fit_quota);
 
+    // The check at the start covers one extra pod. A rollout can add a second one.
+    let replicas = workload.deployment.replicas.unsigned_abs() as usize;
+    let has_grown = has_begun && workload.active_pods().count() > replicas + 1;
+
     let query = PreflightQuery {
         first_write: method::write_to_try(input, workload, settings),
         quota_sample: sample.map(|pod| pod.name.to_string()),
+        checks_members: workload.must_do_no_harm() && has_grown,
         needs_karpenter_version: churn::needs_karpenter_version(input, workload, settings),
     };
     (query != PreflightQuery::default()).then_some(query)
@@ -66,4 +71,12 @@ pub(super) fn harm(
         ));
     }
     churn::reason_to_skip(input, workload, settings, hold, victim)
+}
+
+/// Returns the harm that the extra pods of a handover and a rollout do together.
+pub(super) fn harm_of_rollout(input: &Input<'_>) -> Option<String> {
+    let why = input.preflight?.member_rejection.as_ref()?;
+    Some(format!(
+        "the replacement and a rollout take the quota that other pods need; raise the quota by one pod: {why}"
+    ))
 }

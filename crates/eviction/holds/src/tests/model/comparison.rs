@@ -23,9 +23,15 @@ use self::scenario::Scenario;
 /// The number of seeds that take about a minute in CI.
 const DEFAULT_SEEDS: u64 = 2500;
 
-/// Later seeds that have failed: a hold that starts before the Deployment is observed, with a full quota, and a client that
-/// does not retry, with a budget that a rollout has opened.
-const REGRESSIONS: [u64; 2] = [9121, 12405];
+/// Later seeds that have failed.
+const REGRESSIONS: [u64; 4] = [
+    // The quota is full, and the hold starts before the Deployment is observed.
+    9121,  // A rollout has opened the budget, and the client does not retry.
+    12405, // A rollout's pod takes the quota of a StatefulSet's member.
+    17973,
+    // A rollout has opened the budget, and Cluster Autoscaler is about to give up.
+    44563,
+];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {

@@ -216,8 +216,10 @@ impl Drain<'_> {
         let reserved = self.api.pods.len() + self.members.len();
         let is_full = self.quota.is_some_and(|quota| reserved >= quota);
         let is_rejected = is_full && query.quota_sample.is_some();
+        let is_exceeded = query.checks_members && self.quota.is_some_and(|quota| reserved > quota);
 
         Preflight {
+            member_rejection: is_exceeded.then(|| "exceeded quota".to_owned()),
             quota_rejection: is_rejected.then(|| "exceeded quota".to_owned()),
             ..Preflight::default()
         }

@@ -1,6 +1,6 @@
 //! Runs a scenario second by second, and measures its outcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -52,6 +52,8 @@ pub(super) struct Drain<'a> {
     lock: Lock,
     clients: Vec<NodeDrain>,
     pub(super) belay: Option<Belay>,
+    /// The UIDs of the pods whose next eviction is denied, although Belay is not installed.
+    denied_once: BTreeSet<Arc<str>>,
     pub(super) outcome: Outcome,
     log: Vec<(i64, String)>,
 }
@@ -73,6 +75,7 @@ impl<'a> Drain<'a> {
             capacity: BTreeMap::new(),
             clients: Vec::new(),
             belay: None,
+            denied_once: BTreeSet::new(),
             outcome: Outcome {
                 member_outages: vec![0; member_count],
                 ..Outcome::default()
@@ -80,6 +83,18 @@ impl<'a> Drain<'a> {
             log: Vec::new(),
         };
         drain.limit_capacity();
+        drain
+    }
+
+    /// Returns a plain drain in which a client that retries needs two requests for each pod of the Deployment.
+    pub(super) fn with_one_denial(scenario: &'a Scenario) -> Self {
+        let mut drain = Self::plain(scenario);
+        let pods = drain.api.pods.iter();
+        drain.denied_once = pods.map(|pod| Arc::clone(&pod.view.uid)).collect();
+        if scenario.client == Client::Ansible {
+            let on_first_node = drain.running_pods_on(NODES[0]);
+            drain.denied_once.retain(|uid| !on_first_node.contains(uid));
+        }
         drain
     }
 
@@ -186,7 +201,7 @@ impl<'a> Drain<'a> {
         match change {
             Change::Rollout | Change::FailingRollout => self.api.release += 1,
             Change::ScaleDown => {
-                self.api.deployment.replicas = (self.scenario.workload.replicas - 1).max(1);
+                self.api.deployment.replicas = self.scenario.final_replicas();
             }
             Change::SecondDrain => {
                 self.api.cordoned.insert(NODES[1]);
@@ -265,7 +280,10 @@ impl<'a> Drain<'a> {
         if self.api.pods[index].view.terminating {
             return true;
         }
-        if !self.webhook_allows(index, user) || self.budget_denies(index) {
+        if self.denied_once.remove(uid)
+            || !self.webhook_allows(index, user)
+            || self.budget_denies(index)
+        {
             return false;
         }
 

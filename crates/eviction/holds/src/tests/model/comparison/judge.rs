@@ -1,12 +1,14 @@
 //! Compares the outcomes of a scenario. No definition or duration comes from the product.
 //!
 //! There is one tolerance: a released pod leaves at the client's next request, after the caches have shown each step.
+//! That delay can change which pod gets scarce capacity, and the phase of a container's backoff. An outage is therefore also
+//! compared with that of a plain drain in which the client needs a second request.
 //!
 //! There is one trade: a pod that needs the drained node back waits for a healthy replacement's expected startup.
 //!
 //! [`compare_outages`] lists the cases in which a pod can lose scarce capacity or quota to another one.
 
-use super::drain::{LAUNCH, Outcome};
+use super::drain::{Drain, LAUNCH, Outcome};
 use super::scenario::{Capacity, Change, Client, Interruption, MinAvailable, Scenario};
 use crate::policy::Mode;
 
@@ -39,8 +41,16 @@ pub(super) fn harms(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Vec
         return harms;
     }
 
-    harms.extend(compare_outages(scenario, plain, held));
     let tolerance = tolerance(scenario);
+    if compare_outages(scenario, plain, held, tolerance).is_some() {
+        let retried = Drain::with_one_denial(scenario).run().outcome;
+        harms.extend(compare_outages(
+            scenario,
+            &retried,
+            held,
+            cache_lag(scenario),
+        ));
+    }
 
     // Such a budget then exceeds the replicas, so the pod leaves only if the scale-down happens to delete it.
     let is_left_to_chance = scenario.budget == Some(MinAvailable::AllReplicas)
@@ -58,28 +68,33 @@ pub(super) fn harms(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Vec
     harms
 }
 
-fn compare_outages(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Option<Harm> {
+fn compare_outages(
+    scenario: &Scenario,
+    plain: &Outcome,
+    held: &Outcome,
+    tolerance: i64,
+) -> Option<Harm> {
     let is_scarce = scenario.capacity != Capacity::Plenty || scenario.spare_quota.is_some();
     // The extra pod of a failed restart or surge keeps its place for a while. A rollout's pod takes the last place if it is
     // created first.
     let has_rival = matches!(scenario.method, Some(Mode::Restart | Mode::Scale))
         || scenario.change() == Some(Change::FailingRollout);
-    if (is_scarce && has_rival) || can_stay_in_backoff(scenario) {
+    if is_scarce && has_rival {
         return None;
     }
 
     let members = held.member_outages.iter().zip(&plain.member_outages);
     let differences = members.map(|(held, plain)| held - plain);
 
-    // One denial can change which of two evicted pods gets the last place. What the Deployment loses, a member must gain.
+    // A hold can change which of two evicted pods gets the last place. What the Deployment loses, a member must gain.
     let gain = differences.clone().map(|it| -it).max().unwrap_or(0);
     let swapped = if is_scarce { gain.max(0) } else { 0 };
-    if held.outage > plain.outage + tolerance(scenario) + swapped {
+    if held.outage > plain.outage + tolerance + swapped && !can_stay_in_backoff(scenario) {
         return Some(Harm::LongerOutage);
     }
 
     // A pod that a budget blocks always gets its extra pod. The plain drain never evicts it.
-    let is_blocked = scenario.min_available() >= scenario.workload.replicas as usize;
+    let is_blocked = scenario.min_available() >= scenario.final_replicas() as usize;
     if is_scarce && (is_blocked || plain.duration.is_none()) {
         return None;
     }
@@ -89,20 +104,17 @@ fn compare_outages(scenario: &Scenario, plain: &Outcome, held: &Outcome) -> Opti
         0
     };
     let loss = differences.max().unwrap_or(0);
-    (loss > tolerance(scenario) + trade).then_some(Harm::LongerNeighborOutage)
+    (loss > tolerance + trade).then_some(Harm::LongerNeighborOutage)
 }
 
-/// Returns whether a replacement that has crashed on a lock can outlast the old pod, with a budget that denies its eviction.
-/// That is a known harm. Belay prevents it only if it gives up, and undoes the detach, before the client's next request.
+/// Returns whether a pod that has crashed on a lock can be later in its backoff than in a plain drain. That is a known harm.
+/// Only Detach takes back its replacement, and only if the hold ends before the pod does. A launch or a concurrent change
+/// also shifts the backoff.
 fn can_stay_in_backoff(scenario: &Scenario) -> bool {
-    let is_undone_first = scenario.lag == 0
-        && scenario.interruption.is_none()
-        && scenario.concurrent.is_none()
-        && scenario.budget.is_none()
-        && scenario.spare_quota.is_none()
-        && scenario.eviction_grace.is_none()
-        && !scenario.client.is_autoscaler();
-    scenario.is_locked() && !is_undone_first
+    let has_no_undo = matches!(scenario.method, Some(Mode::Restart | Mode::Scale))
+        || (scenario.budget.is_some() && scenario.interruption.is_some());
+    let is_shifted = launch(scenario) > 0 || scenario.concurrent.is_some();
+    scenario.is_locked() && (has_no_undo || is_shifted)
 }
 
 /// A concurrent change can remove or supersede the first replacement.

@@ -198,6 +198,12 @@ impl Scenario {
         }
     }
 
+    /// Returns the replica count after the concurrent change.
+    pub(super) fn final_replicas(&self) -> i32 {
+        let removed = i32::from(self.change() == Some(Change::ScaleDown));
+        (self.workload.replicas - removed).max(1)
+    }
+
     pub(super) fn change(&self) -> Option<Change> {
         self.concurrent.map(|(change, _)| change)
     }
