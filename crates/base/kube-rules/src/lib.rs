@@ -15,6 +15,7 @@ mod moment;
 pub mod names;
 pub mod node_group;
 pub mod node_pool;
+pub mod notice_periods;
 pub mod object;
 pub mod operators;
 pub mod phase;

@@ -69,16 +69,20 @@ fn true_condition(kind: &str, since: Timestamp, reason: &str, message: &str) -> 
     }
 }
 
-/// Returns since when the API server has rejected the write that an active hold is waiting for.
-pub(crate) fn write_rejected_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
-    if status.phase != Some(HoldPhase::Active) {
-        return None;
+/// Returns the parts of a hold's status that its conditions store.
+pub(crate) fn to_status(status: &EvictionHoldStatus) -> HoldStatus {
+    let is_active = status.phase == Some(HoldPhase::Active);
+    HoldStatus {
+        write_rejected_at: is_active.then(|| since(status, WRITE_REJECTED)).flatten(),
+        node_removal_canceled_at: since(status, NODE_REMOVAL_CANCELED),
+        endpoint_removal_started_at: since(status, REMOVING_ENDPOINT),
+        wait: wait(status),
+        ..HoldStatus::default()
     }
-    since(status, WRITE_REJECTED)
 }
 
 /// Returns why an active hold continues.
-pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<HoldWait> {
+fn wait(status: &EvictionHoldStatus) -> Option<HoldWait> {
     let condition = find_true(status, WAITING)?;
     let reason = WaitReason::ALL
         .into_iter()
@@ -87,16 +91,6 @@ pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<HoldWait> {
         reason,
         since: condition.last_transition_time.0,
     })
-}
-
-/// Returns when the removal of the hold's node was canceled.
-pub(crate) fn node_removal_canceled_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
-    since(status, NODE_REMOVAL_CANCELED)
-}
-
-/// Returns when Belay started to remove the pod from its Services.
-pub(crate) fn endpoint_removal_started_at(status: &EvictionHoldStatus) -> Option<Timestamp> {
-    since(status, REMOVING_ENDPOINT)
 }
 
 /// Returns the transition time of a true condition.

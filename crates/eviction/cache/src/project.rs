@@ -598,10 +598,7 @@ fn hold_spec(spec: &api::EvictionHoldSpec, status: &api::EvictionHoldStatus) -> 
 }
 
 fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
-    let write_rejected_at = hold_conditions::write_rejected_at(&status);
-    let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status);
-    let endpoint_removal_started_at = hold_conditions::endpoint_removal_started_at(&status);
-    let wait = hold_conditions::wait(&status);
+    let from_conditions = hold_conditions::to_status(&status);
 
     HoldStatus {
         phase: match status.phase {
@@ -636,9 +633,6 @@ fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
         deadline: status.deadline.map(|time| time.0),
         released_at: status.released_at.map(|time| time.0),
         completed_at: status.completed_at.map(|time| time.0),
-        write_rejected_at,
-        node_removal_canceled_at,
-        endpoint_removal_started_at,
-        wait,
+        ..from_conditions
     }
 }

@@ -247,17 +247,25 @@ impl Controller {
             return Some(decision);
         };
 
-        reads.preflight = Some(self.preflight(key, query).await);
+        reads.preflight = Some(
+            self.preflight(key, query, decision.plan.field_manager.as_deref())
+                .await,
+        );
         self.decide(key, reads, now)
     }
 
     /// Performs the checks before a handover. A check that fails does not prevent it.
-    async fn preflight(&self, key: &WorkloadKey, query: &PreflightQuery) -> Preflight {
+    async fn preflight(
+        &self,
+        key: &WorkloadKey,
+        query: &PreflightQuery,
+        manager: Option<&str>,
+    ) -> Preflight {
         let client = &self.shared.client;
         let mut preflight = Preflight::default();
 
         if let Some(write) = &query.first_write
-            && let Err(error) = self.shared.applier.dry_run(write).await
+            && let Err(error) = self.shared.applier.dry_run(manager, write).await
         {
             tracing::info!(workload = %key, %error, "the dry run of the preferred handover method failed");
             preflight.is_first_write_rejected = refusals::rejected_object(&error).is_some();
@@ -484,7 +492,10 @@ impl Controller {
                 continue;
             }
 
-            match self.apply(key, sequence).await {
+            let manager = plan.field_manager.as_deref();
+            let (superseded, result) = self.shared.applier.perform_as(manager, sequence).await;
+            self.pending_writes.add(key, superseded);
+            match result {
                 Ok(()) => self.record_success(key, sequence, now),
                 Err(error) => retries.push(self.handle_failure(key, sequence, &error, now)),
             }
@@ -515,13 +526,6 @@ impl Controller {
             "skipping an object outside the scope; add its namespace to scope.previousNamespaces"
         );
         &sequence[..end]
-    }
-
-    /// Performs actions until one fails, and records the writes that the cache must reflect before the next decision.
-    async fn apply(&self, key: &WorkloadKey, actions: &[Action]) -> Result<(), ApplyError> {
-        let (superseded, result) = self.shared.applier.perform(actions).await;
-        self.pending_writes.add(key, superseded);
-        result
     }
 
     /// Updates the in-memory state, the metrics and the log after a sequence succeeded.
@@ -618,17 +622,12 @@ impl Controller {
             ("SurgeRefused", "Surge", "replica count")
         };
 
-        self.shared.applier.publish_event(&Event {
-            namespace: key.namespace.to_string(),
-            regarding: regarding.unwrap_or_else(|| Reference::deployment(&key.name, "")),
-            related: None,
-            warning: true,
-            reason,
-            action,
-            note: format!(
-                "Failed to update the {field} for a handover (Belay keeps retrying): {message}"
-            ),
-        });
+        let regarding = regarding.unwrap_or_else(|| Reference::deployment(&key.name, ""));
+        let note = format!(
+            "Failed to update the {field} for a handover (Belay keeps retrying): {message}"
+        );
+        let event = Event::new(&key.namespace, regarding, reason, action, note);
+        self.shared.applier.publish_event(&event.warning());
     }
 
     fn count_holds(&self) {
@@ -697,27 +696,14 @@ fn log_action(key: &WorkloadKey, action: &Action) {
             );
         }
         Action::Surge {
-            scaler_kind,
             object,
             number,
-            record: Some(record),
+            record,
             ..
         } => {
             tracing::info!(
-                workload = %key, kind = scaler_kind.kind(), object = %object.name, number, surge = record.surge,
-                "set the replica count to replace a pod before its eviction"
-            );
-        }
-        Action::Surge {
-            scaler_kind,
-            object,
-            number,
-            record: None,
-            ..
-        } => {
-            tracing::info!(
-                workload = %key, kind = scaler_kind.kind(), object = %object.name, number,
-                "restored the replica count that Belay raised to replace a pod before its eviction"
+                workload = %key, object = %object.name, number, surge = record.as_ref().map_or(0, |it| it.surge),
+                "set the replica count to start or end the replacement of a pod that is being evicted"
             );
         }
         Action::Scale { replicas, .. } => {

@@ -80,14 +80,10 @@ impl OwnPod {
         action: &'static str,
         note: String,
     ) -> Event {
+        let pod = Reference::pod(&self.name, &self.uid);
         Event {
-            namespace: self.namespace.clone(),
-            regarding: Reference::pod(&self.name, &self.uid),
-            related: None,
             warning,
-            reason,
-            action,
-            note,
+            ..Event::new(&self.namespace, pod, reason, action, note)
         }
     }
 }

@@ -40,16 +40,9 @@ pub enum Action {
         records: Vec<HandoverRecord>,
         /// If set, also raise `spec.minReadySeconds`, and store this original value in a label.
         raise_min_ready_from: Option<i32>,
-        /// Field manager for the write. `None` uses Belay's default.
-        field_manager: Option<String>,
     },
     /// Set a Deployment's `spec.minReadySeconds`, and remove the label that stored its original value.
-    RestoreMinReady {
-        deployment: ObjectRef,
-        seconds: i32,
-        /// Field manager for the write. `None` uses Belay's default.
-        field_manager: Option<String>,
-    },
+    RestoreMinReady { deployment: ObjectRef, seconds: i32 },
     /// Delete an empty ReplicaSet that differs from another ReplicaSet only in its restart slot.
     DeleteReplicaSet { set: ObjectRef },
     /// Update a workload's copy of its autoscaler's surge record.
@@ -73,8 +66,6 @@ pub enum Action {
         number: Option<i32>,
         /// The new surge record. `None` removes it.
         record: Option<SurgeRecord>,
-        /// Field manager for the write. `None` uses Belay's default.
-        field_manager: Option<String>,
     },
     /// Update only the surge record. Fails if the object's `resourceVersion` has changed, even if the record is the
     /// same.
@@ -90,8 +81,6 @@ pub enum Action {
         kind: WorkloadKind,
         deployment: ObjectRef,
         replicas: i32,
-        /// Field manager for the write. `None` uses Belay's default.
-        field_manager: Option<String>,
     },
     /// Update a pod's labels and annotations in one write.
     PatchPod {
@@ -136,6 +125,21 @@ pub enum Action {
     Event(Event),
 }
 
+impl Action {
+    pub fn update(hold: &HoldView, status: HoldStatus) -> Self {
+        Self::UpdateHold {
+            hold: hold.object(),
+            status,
+        }
+    }
+
+    pub fn delete(hold: &HoldView) -> Self {
+        Self::DeleteHold {
+            hold: hold.object(),
+        }
+    }
+}
+
 /// The labels that a held pod gets. Belay finds the pod by its annotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldLabels {
@@ -173,20 +177,17 @@ impl Reference {
     }
 
     pub fn workload(workload: &DeploymentView) -> Self {
-        Self::for_workload_kind(workload.kind, &workload.name, &workload.uid)
+        Self::scaler(workload.kind.scaler_kind(), &workload.name, &workload.uid)
     }
 
     /// Returns a reference to the workload of a handover hold.
     pub fn workload_of(hold: &HoldSpec) -> Self {
-        Self::for_workload_kind(
-            WorkloadKind::from_kind(&hold.workload.kind),
-            &hold.workload.name,
-            &hold.workload.uid,
-        )
+        let kind = WorkloadKind::from_kind(&hold.workload.kind);
+        Self::scaler(kind.scaler_kind(), &hold.workload.name, &hold.workload.uid)
     }
 
-    fn for_workload_kind(kind: WorkloadKind, name: &str, uid: &str) -> Self {
-        Self::whole_object(kind.api_version(), kind.as_str(), name, uid)
+    pub(crate) fn scaler(kind: ScalerKind, name: &str, uid: &str) -> Self {
+        Self::whole_object(kind.api_version(), kind.kind(), name, uid)
     }
 
     fn whole_object(api_version: &'static str, kind: &'static str, name: &str, uid: &str) -> Self {
@@ -246,21 +247,57 @@ pub struct Event {
 }
 
 impl Event {
+    /// Returns an Event of the type `Normal`.
+    pub fn new(
+        namespace: &str,
+        regarding: Reference,
+        reason: &'static str,
+        action: &'static str,
+        note: String,
+    ) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            regarding,
+            related: None,
+            warning: false,
+            reason,
+            action,
+            note,
+        }
+    }
+
+    /// Returns an Event on a handover's workload that refers to the held pod.
+    pub fn for_hold(
+        hold: &HoldView,
+        reason: &'static str,
+        action: &'static str,
+        note: String,
+    ) -> Self {
+        let workload = Reference::workload_of(&hold.spec);
+        Self::new(&hold.namespace, workload, reason, action, note)
+            .about_pod(&hold.spec.victim_name, &hold.spec.victim_uid)
+    }
+
     /// Returns the Event that shows a new hold in `kubectl describe node`.
     pub fn held_on_node(hold: &HoldView, note: String) -> Self {
         // The field path keeps the Events of different pods separate.
         let field = format!("pods[{}/{}]", hold.namespace, hold.spec.victim_name);
-        Self {
-            namespace: String::new(),
-            regarding: Reference {
-                field: Some(field),
-                ..Reference::node(&hold.spec.victim_node)
-            },
-            related: None,
-            warning: false,
-            reason: "EvictionHeld",
-            action: "Hold",
-            note,
-        }
+        let node = Reference {
+            field: Some(field),
+            ..Reference::node(&hold.spec.victim_node)
+        };
+        Self::new("", node, "EvictionHeld", "Hold", note)
+    }
+
+    #[must_use]
+    pub fn about_pod(mut self, name: &str, uid: &str) -> Self {
+        self.related = Some(Reference::pod(name, uid));
+        self
+    }
+
+    #[must_use]
+    pub fn warning(mut self) -> Self {
+        self.warning = true;
+        self
     }
 }

@@ -14,7 +14,8 @@
 use jiff::{SignedDuration, Timestamp};
 
 use crate::policy::Unsupported;
-use crate::view::{PodView, TemplateView};
+use crate::view::TemplateView;
+use crate::view::hold::HoldSpec;
 
 pub(crate) const NO_SCHEDULABLE_NODE: &str = "every node is cordoned, so no replacement pod can start; uncordon a node before the next drain";
 
@@ -41,6 +42,47 @@ impl Answer {
         match self {
             Self::Allow(allowed) => allowed.reason(),
             Self::Hold(held) => held.reason,
+        }
+    }
+}
+
+/// The response to an eviction request, and the state to store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision<M> {
+    pub answer: Answer,
+    /// The replica's new in-memory state for this pod, or `None` if it is unchanged.
+    pub memory: Option<M>,
+    /// The EvictionHold to create, if the cache has none for this drain. An earlier hold must be deleted first.
+    pub record: Option<HoldSpec>,
+}
+
+impl<M> Decision<M> {
+    /// Returns a decision that stores nothing.
+    pub fn unstored(answer: Answer) -> Self {
+        Self {
+            answer,
+            memory: None,
+            record: None,
+        }
+    }
+
+    pub fn allow(reason: Allowed) -> Self {
+        Self::unstored(Answer::Allow(reason))
+    }
+
+    #[must_use]
+    pub fn remembering(mut self, memory: M) -> Self {
+        self.memory = Some(memory);
+        self
+    }
+
+    /// Returns how the pod's hold was released, or `None` if the response is not a release.
+    pub fn release(&self) -> Option<&Allowed> {
+        match &self.answer {
+            Answer::Allow(
+                allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded),
+            ) => Some(allowed),
+            _ => None,
         }
     }
 }
@@ -263,8 +305,7 @@ pub struct Held {
     /// printing anything (client-go `rest/with_retry.go`). It is therefore set only if the release is expected before
     /// the client's own five-second retry.
     pub retry_after_seconds: Option<i32>,
-    /// Whether the hold is waiting for a write that the API server rejects.
-    pub is_write_rejected: bool,
+
     /// The workload's pod template, if the pod is held for a handover.
     pub template: Option<TemplateView>,
 }
@@ -272,10 +313,6 @@ pub struct Held {
 /// The API server checks PodDisruptionBudgets in a dry run, but a handover removes the pod without an eviction.
 const BUDGET_NOTE: &str =
     "a PodDisruptionBudget usually does not block the handover, even if it fails this dry run";
-
-/// If the replacement pod becomes available within this time, the denial asks the client to retry within its call. Three
-/// silent one-second retries are still shorter than kubectl's five-second pause.
-const RELEASE_IS_NEAR: SignedDuration = SignedDuration::from_secs(3);
 
 /// Formats a time for messages. Includes the date only if the time is at least a day from `now`.
 pub fn format_time(time: Timestamp, now: Timestamp) -> String {
@@ -289,44 +326,24 @@ pub fn format_time(time: Timestamp, now: Timestamp) -> String {
 }
 
 impl Held {
-    /// Builds the denial for a pod whose cached state is out of date.
-    pub fn for_stale_cache(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
-        let awaited =
-            "the pod or its policy changed recently; waiting for the webhook's cache to sync";
-        Self::with_message(
-            victim,
-            "NotSeenYet",
-            awaited.to_owned(),
-            None,
-            deadline,
-            now,
-        )
-    }
-
-    /// Builds a denial. `available_at` is when the replacement pod becomes available, if that is known.
-    pub(crate) fn with_message(
-        victim: &PodView,
+    /// Builds a denial.
+    pub fn new(
+        victim: &str,
         reason: &'static str,
         awaited: String,
-        available_at: Option<Timestamp>,
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        let is_near = available_at.is_some_and(|at| at.duration_since(now) <= RELEASE_IS_NEAR);
-        let message = format!(
-            "belay: holding {}: {awaited}; released by {} at the latest",
-            victim.name,
-            format_time(deadline, now)
-        );
-
+        let until = format_time(deadline, now);
         Self {
-            victim: victim.name.to_string(),
+            victim: victim.to_owned(),
             reason,
+            message: format!(
+                "belay: holding {victim}: {awaited}; released by {until} at the latest"
+            ),
             awaited,
-            message,
             deadline,
-            retry_after_seconds: is_near.then_some(1),
-            is_write_rejected: false,
+            retry_after_seconds: None,
             template: None,
         }
     }

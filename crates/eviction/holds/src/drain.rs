@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::evictors::ScaleUpExemption;
+use crate::time::{TICK, later};
 use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome};
@@ -16,9 +17,6 @@ use belay_kube_rules::Moment;
 /// The default `abandonAfter`. If a client pauses for longer, each of its attempts is a new drain, and none reaches its
 /// deadline. [`HoldView::abandon_after`] extends it for the clients that are known to do so.
 pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
-
-/// The API truncates times to whole seconds, so a request can be up to this much later than recorded.
-const TIMESTAMP_PRECISION: SignedDuration = SignedDuration::from_secs(1);
 
 /// A webhook replica's in-memory state for a pod that it held. State that must outlive the process is in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +71,8 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         _ => last_request(hold),
     };
 
-    let pause = hold
-        .abandon_after(abandon_after)
-        .saturating_add(TIMESTAMP_PRECISION);
-    last.saturating_add(pause).unwrap_or(Timestamp::MAX)
+    // The request can be one tick later than recorded.
+    later(last, hold.abandon_after(abandon_after).saturating_add(TICK))
 }
 
 /// The known state of the drain that a request belongs to. Empty if the request starts a new drain.
@@ -101,10 +97,9 @@ impl<'a> Drain<'a> {
         abandon_after: SignedDuration,
         now: Moment,
     ) -> Self {
-        let is_current_drain = |memory: &LocalHoldState| {
-            now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs()
-        };
-        let memory = memory.copied().filter(is_current_drain);
+        let memory = memory
+            .copied()
+            .filter(|memory| now.since(memory.last) < abandon_after);
 
         // The time since which this replica has received requests continuously, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));

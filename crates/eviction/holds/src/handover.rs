@@ -1,7 +1,7 @@
 //! Handovers: making a replacement pod available before the held pod is evicted.
 //!
-//! A *held pod* is a pod whose eviction Belay is denying. [`situation`] computes a workload's state relative to one
-//! held pod. The webhook responds based on that state, and the controller acts on it. [`reconcile`] takes a workload
+//! A *held pod* is a pod whose eviction Belay is denying. [`step::awaited`] computes what its hold waits
+//! for. The webhook reports that, and the controller acts on it. [`reconcile`] takes a workload
 //! and its holds, and returns the controller's actions. `life_cycle` decides what becomes of each hold.
 
 pub mod awaited;
@@ -15,7 +15,7 @@ pub mod drain_command;
 pub mod dry_run;
 pub mod endpoint_removal;
 mod frozen;
-pub(crate) mod held;
+
 mod hold_status;
 pub mod last_pod;
 mod life_cycle;
@@ -31,7 +31,7 @@ mod proactive;
 mod progress;
 pub mod reconcile;
 mod released;
-mod restart;
+pub(crate) mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;
@@ -44,4 +44,4 @@ pub mod wait;
 pub use self::plan::{HandoverRules, Plan};
 pub use live::LivePod;
 pub use reconcile::reconcile;
-pub use situation::{Situation, Workload, situation};
+pub use situation::Workload;

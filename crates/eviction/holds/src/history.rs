@@ -9,6 +9,7 @@ mod tests;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::action::Action;
+use crate::time::later;
 use crate::view::hold::HoldView;
 
 /// The label of a hold that is not cached. Its value is the hold's completion in Unix seconds.
@@ -21,18 +22,13 @@ pub const CACHED_FOR: SignedDuration = SignedDuration::from_hours(1);
 /// the pod's next hold has the same name and must replace it.
 pub fn next_write(hold: &HoldView, pod_exists: bool, ttl: SignedDuration) -> (Timestamp, Action) {
     let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
-    let after = |duration| {
-        completed_at
-            .saturating_add(duration)
-            .unwrap_or(Timestamp::MAX)
-    };
     let hold = hold.object();
 
     if pod_exists || ttl <= CACHED_FOR {
-        (after(ttl), Action::DeleteHold { hold })
+        (later(completed_at, ttl), Action::DeleteHold { hold })
     } else {
         (
-            after(CACHED_FOR),
+            later(completed_at, CACHED_FOR),
             Action::ArchiveHold { hold, completed_at },
         )
     }

@@ -18,25 +18,19 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::answer::{Allowed, Answer, Held};
+use crate::answer::{self, Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState};
 use crate::evictors;
 use crate::handover::awaited::Awaited;
-use crate::handover::held::Blockers;
+
 use crate::handover::{
-    Situation, Workload, deadlines, default_policy, detach, method, scale, situation, step, wait,
+    Workload, deadlines, default_policy, detach, method, restart, scale, step, wait,
 };
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
+use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, SKEW};
 use crate::view::hold::{HoldReason, HoldSpec, HoldView, Outcome, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
 use belay_kube_rules::Moment;
-
-/// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.
-///
-/// The record preserves the deadline across webhook restarts. If it cannot be written (missing permissions, API server
-/// errors), the hold exists only in this replica's memory and must be short. This is long enough to retry a write
-/// through an API server restart (measured at under 10 s), and far shorter than any eviction client's timeout.
-pub const UNRECORDED_GRACE: Duration = Duration::from_secs(30);
 
 /// The fields of an eviction request that affect the decision.
 #[derive(Clone, Copy, Debug)]
@@ -134,36 +128,7 @@ pub struct Facts<'a> {
 }
 
 /// The response to an eviction request, and the state to store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
-    pub answer: Answer,
-    /// The replica's new in-memory state for this pod, or `None` if it is unchanged.
-    pub memory: Option<LocalHoldState>,
-    /// The EvictionHold to create, if the cache has none for this drain. An earlier hold must be deleted first.
-    pub record: Option<HoldSpec>,
-}
-
-impl Decision {
-    fn allow(reason: Allowed) -> Self {
-        Self {
-            answer: Answer::Allow(reason),
-            memory: None,
-            record: None,
-        }
-    }
-
-    /// Allows the eviction of a held pod, and remembers the release for the rest of the drain.
-    fn release(reason: Allowed, memory: LocalHoldState) -> Self {
-        Self {
-            answer: Answer::Allow(reason),
-            memory: Some(LocalHoldState {
-                released: true,
-                ..memory
-            }),
-            record: None,
-        }
-    }
-}
+pub type Decision = answer::Decision<LocalHoldState>;
 
 /// Applies the policy to one eviction request. A dry run stores nothing, and [`crate::eviction`] builds its response.
 pub fn decide(
@@ -189,8 +154,7 @@ pub fn decide(
     }
 
     if request.dry_run {
-        decision.memory = None;
-        decision.record = None;
+        return Decision::unstored(decision.answer);
     }
     decision
 }
@@ -239,7 +203,7 @@ fn decide_for_pod(
         };
         return Decision::allow(reason);
     };
-    let workload = &workload.under(Some(protection));
+
     if let Some(reason) = ignored_client(request, rules, workload, &protection.settings, victim) {
         return Decision::allow(reason);
     }
@@ -365,8 +329,12 @@ impl ProtectedEviction<'_> {
     /// Holds the pod, unless it was already released or there is a reason to release it now.
     fn hold_or_release(&self) -> Decision {
         let memory = self.updated_memory();
+        let released = LocalHoldState {
+            released: true,
+            ..memory
+        };
         if let Some(reason) = self.earlier_release(&memory) {
-            return Decision::release(reason, memory);
+            return Decision::allow(reason).remembering(released);
         }
 
         let bounds = self.bounds(&memory);
@@ -376,7 +344,7 @@ impl ProtectedEviction<'_> {
             let had_no_time = needs_record && bounds.spec.deadline == bounds.spec.requested_at;
             return Decision {
                 record: had_no_time.then_some(bounds.spec),
-                ..Decision::release(reason, memory)
+                ..Decision::allow(reason).remembering(released)
             };
         }
 
@@ -393,18 +361,14 @@ impl ProtectedEviction<'_> {
 
     /// Returns this replica's state for the drain, including the current request.
     fn updated_memory(&self) -> LocalHoldState {
-        match self.drain.memory {
-            Some(memory) => LocalHoldState {
-                last: self.now.uptime,
-                ..memory
-            },
-            None => LocalHoldState {
-                first: self.now,
-                last: self.now.uptime,
-                limit: Duration::from_secs(u64::from(self.settings.readiness_deadline_seconds)),
-                released: false,
-            },
-        }
+        let mut memory = self.drain.memory.unwrap_or(LocalHoldState {
+            first: self.now,
+            last: self.now.uptime,
+            limit: Duration::from_secs(self.settings.readiness_deadline_seconds.into()),
+            released: false,
+        });
+        memory.last = self.now.uptime;
+        memory
     }
 
     /// Returns the reason to allow the eviction if the controller or this replica has released the pod in this drain.
@@ -428,24 +392,20 @@ impl ProtectedEviction<'_> {
 
     /// Returns why the webhook releases the pod now, without waiting for the controller.
     fn reason_to_release(&self, memory: &LocalHoldState, bounds: &HoldBounds) -> Option<Allowed> {
-        let situation = situation(self.workload, self.victim, self.now.wall);
         let is_restart = self.settings.mode == Mode::Restart;
 
         // With the other methods, several held pods can depend on one new pod, so the controller decides which one it
-        // replaces.
-        if is_restart && let Situation::Served { by } = situation {
-            return Some(Allowed::ReplacementAvailable {
-                replacement: by.name.to_string(),
-            });
-        }
-
-        // Without a hold, no controller would release the pod. Returning it would discard its replacement.
-        if self.drain.effective_hold().is_none()
-            && let Some(by) = detach::superseded_by(self.workload, self.victim, self.now.wall)
-        {
-            return Some(Allowed::ReplacementAvailable {
-                replacement: by.name.to_string(),
-            });
+        // replaces. Without a hold, no controller would release a detached pod.
+        let replacement = if is_restart {
+            restart::served_by(self.workload, self.victim, self.now.wall)
+        } else if self.drain.effective_hold().is_none() {
+            detach::superseded_by(self.workload, self.victim, self.now.wall)
+        } else {
+            None
+        };
+        if let Some(pod) = replacement {
+            let replacement = pod.name.to_string();
+            return Some(Allowed::ReplacementAvailable { replacement });
         }
 
         let held_for = self.now.uptime.saturating_sub(memory.first.uptime);
@@ -453,7 +413,8 @@ impl ProtectedEviction<'_> {
             return Some(Allowed::DeadlinePassed);
         }
         let is_recorded = self.drain.hold.is_some() || self.drain.record.is_some();
-        if !is_recorded && held_for >= UNRECORDED_GRACE {
+        // Only a record preserves the deadline across a restart of the webhook.
+        if !is_recorded && self.now.since(memory.first.uptime) >= COMPONENT_WAIT {
             return Some(Allowed::NotRecorded);
         }
 
@@ -462,7 +423,7 @@ impl ProtectedEviction<'_> {
             .drain
             .record
             .is_some_and(|record| record.second_try && !record.rolled_back);
-        if is_restart && was_restarted_twice && situation.is_newest_revision() {
+        if is_restart && was_restarted_twice && self.awaited().needs_restart() {
             return Some(Allowed::Reverted);
         }
 
@@ -524,28 +485,29 @@ impl ProtectedEviction<'_> {
     /// Builds the denial, which reports what the hold is waiting for, and what blocks the handover.
     fn denial(&self, deadline: Timestamp) -> Held {
         let now = self.now.wall;
-        let deployment = self.workload.deployment;
+        let awaited = self.awaited();
 
-        let refusal = match self.drain.effective_hold() {
-            Some(hold) if hold.status.is_refused() => Some(hold.status.message.as_str()),
-            _ => None,
-        };
-        let blockers = Blockers {
-            unsupported: self.unsupported,
-            refusal,
-        };
-
-        let mut denial = Held::awaiting(
-            self.workload,
-            self.victim,
-            &self.awaited(),
-            blockers,
+        let refused = self
+            .drain
+            .effective_hold()
+            .filter(|hold| hold.status.is_refused());
+        let refusal = refused.map(|hold| hold.status.message.as_str());
+        let report = awaited.report(self.workload, self.unsupported, refusal);
+        let mut denial = Held::new(
+            &self.victim.name,
+            report.reason,
+            report.message,
             deadline,
             now,
         );
-        let template = deployment.template.of_pods([self.victim]);
-        denial.template = Some(template.handed_over_by(self.settings.mode));
         self.append_notes(&mut denial.message);
+
+        // Silent retries within the client's call must end before its own next request would.
+        let is_near = |at: Timestamp| at.duration_since(now) <= CLIENT_RETRY - SKEW;
+        denial.retry_after_seconds = awaited.available_at().is_some_and(is_near).then_some(1);
+
+        let template = self.workload.deployment.template.of_pods([self.victim]);
+        denial.template = Some(template.handed_over_by(self.settings.mode));
         denial
     }
 

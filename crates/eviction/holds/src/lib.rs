@@ -5,8 +5,8 @@
 //! controller). The same input always gives the same output, so the rules can be tested with tables and properties.
 //!
 //! For an eviction, [`eviction::decide`] computes the response from the views. The recorded hold wakes the controller,
-//! and [`handover::reconcile`] returns the writes. For a Restart handover, both get the workload's state from
-//! [`handover::situation`], so they apply the same rule to decide whether a replacement is serving.
+//! and [`handover::reconcile`] returns the writes.
+
 //!
 //! This crate may depend only on `belay-kube-rules` and `belay-messages`.
 
@@ -32,6 +32,7 @@ pub mod probe;
 pub mod removers;
 pub mod scale_down;
 pub mod standby;
+pub mod time;
 pub mod topology_spread;
 pub mod view;
 

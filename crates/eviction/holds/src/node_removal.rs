@@ -23,12 +23,14 @@
 use std::borrow::Cow;
 
 use belay_kube_rules::duration::{DEFAULT_GRACE_PERIOD, grace_period};
+use belay_kube_rules::notice_periods::{AWS_LIFECYCLE_HOOK, AWS_SPOT, AZURE_SPOT, GOOGLE_SPOT};
 use belay_kube_rules::taints;
 use belay_kube_rules::taints::{DELETION_CANDIDATE, IMPENDING_TERMINATION, OUT_OF_SERVICE};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 use crate::evictors::{self, Evictor};
+use crate::time::{earlier, later};
 use crate::view::{NodeTraits, NodeView, PodView, Preemption};
 
 /// The reason of a hold that waits for a removal signal on its pod's node.
@@ -47,10 +49,10 @@ pub(crate) const LAST_POD_GRACE_SECONDS: i64 =
     DEFAULT_GRACE_PERIOD.as_secs() + MAX_RESERVED.as_secs();
 
 /// An imminent or possible removal of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeRemoval {
     /// The source of the signal, for display: `cordoned`, or the name of the tool that removes the node.
-    pub by: Box<str>,
+    pub by: Cow<'static, str>,
     /// Since when this process has continuously observed the signal.
     pub since: Timestamp,
     /// The signal is transient. Pods are not kept off the node. The signal only starts a Scale handover, and only if
@@ -74,29 +76,20 @@ pub struct NodeRemoval {
 }
 
 impl NodeRemoval {
-    /// Updates the `previous` state with the current signals. `since` is kept if the softness and notice period are
-    /// unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
-    pub fn observe(previous: Option<&Self>, summary: SignalSummary, now: Timestamp) -> Self {
+    /// Sets `since` for the result of [`evaluate_signals`]. It is that of the `previous` state if the softness and notice
+    /// period are unchanged, even if the signal is a different one. Otherwise it is `now`.
+    pub fn observe(previous: Option<&Self>, signals: Self, now: Timestamp) -> Self {
         let continued = previous
-            .filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
+            .filter(|previous| previous.soft == signals.soft && previous.notice == signals.notice);
         Self {
-            by: summary.by.into(),
             since: continued.map_or(now, |previous| previous.since),
-            soft: summary.soft,
-            notice: summary.notice,
-            deadline: summary.deadline,
-            grace_deadline: None,
-            node_created_at: summary.node_created_at,
-            traits: summary.traits,
-            only_cordoned: summary.only_cordoned,
-            tainted_by: summary.tainted_by,
-            groups: GroupGracePeriods::default(),
+            ..signals
         }
     }
 
     /// Returns whether the only hard signal is the taint of Belay's own consolidation command.
     pub fn is_own_command(&self) -> bool {
-        &*self.by == BELAY
+        self.by == BELAY
     }
 
     /// Returns whether Karpenter or Cluster Autoscaler is removing the node.
@@ -111,11 +104,8 @@ impl NodeRemoval {
     }
 
     fn end_of_notice(&self) -> Option<Timestamp> {
-        if self.deadline.is_some() {
-            return self.deadline;
-        }
-        let notice = self.notice?;
-        Some(self.since.saturating_add(notice).unwrap_or(Timestamp::MAX))
+        self.deadline
+            .or_else(|| Some(later(self.since, self.notice?)))
     }
 
     /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop, or that
@@ -134,11 +124,8 @@ impl NodeRemoval {
         group: Group,
     ) -> Option<Timestamp> {
         let reserved = self.groups.after(group).min(MAX_RESERVED);
-        let end = self.end_of_notice()?.saturating_sub(reserved);
-        Some(leave_grace_period(
-            end.unwrap_or(Timestamp::MIN),
-            grace_period_seconds,
-        ))
+        let end = later(self.end_of_notice()?, -reserved);
+        Some(leave_grace_period(end, grace_period_seconds))
     }
 
     /// Returns the limit that the `terminationGracePeriod` sets for a pod. Later groups need no time, because Karpenter
@@ -201,21 +188,12 @@ impl NodeRemoval {
         let earliest = times
             .filter(|at| self.since.duration_since(*at) < STALE_TERMINATION)
             .min()?;
-        let limit = earliest.saturating_sub(DEFAULT_GRACE_PERIOD);
-        Some(limit.unwrap_or(earliest))
+        Some(later(earliest, -DEFAULT_GRACE_PERIOD))
     }
 
     /// Returns whether the node is being drained, and can be uncordoned afterward.
     pub fn can_return(&self) -> bool {
         !self.soft && !self.is_by_autoscaler() && self.until().is_none()
-    }
-}
-
-/// Returns the earlier of two deadlines. `None` means that there is no deadline.
-pub(crate) fn earlier(a: Option<Timestamp>, b: Option<Timestamp>) -> Option<Timestamp> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        _ => a.or(b),
     }
 }
 
@@ -228,10 +206,7 @@ pub fn time_to_stop(grace_period_seconds: Option<i64>) -> SignedDuration {
 /// pod stops within the default.
 fn leave_grace_period(deadline: Timestamp, grace_period_seconds: Option<i64>) -> Timestamp {
     let excess = time_to_stop(grace_period_seconds) - DEFAULT_GRACE_PERIOD;
-    deadline
-        .saturating_sub(excess)
-        .unwrap_or(Timestamp::MIN)
-        .max(Timestamp::UNIX_EPOCH)
+    later(deadline, -excess).max(Timestamp::UNIX_EPOCH)
 }
 
 /// Returns until when a pod can be held against a client whose node terminates without waiting for its pods.
@@ -281,24 +256,7 @@ pub struct Signal {
     pub source: &'static str,
 }
 
-/// An AWS Spot instance terminates this long after its interruption notice.
-pub(crate) const AWS_SPOT_NOTICE: SignedDuration = SignedDuration::from_mins(2);
-
-/// This leaves a pod the default `terminationGracePeriodSeconds` to stop.
-const AWS_SPOT: SignedDuration = AWS_SPOT_NOTICE.saturating_sub(DEFAULT_GRACE_PERIOD);
-
-/// The handler's README configures a lifecycle hook of 300 s, after which the Auto Scaling group terminates the
-/// instance. For a longer hook, configure the taint with a longer notice period.
-const AWS_LIFECYCLE_HOOK: SignedDuration = SignedDuration::from_secs(270);
-
-/// A Google Spot VM has at most 30 s, of which the kubelet gives 15 s to non-critical pods. A VM with GPUs or TPUs can
-/// have an hour under the same taint. For those, configure the taint with a longer notice period.
-const GOOGLE_SPOT: SignedDuration = SignedDuration::from_secs(15);
-
-/// An Azure Spot VM has at least 30 s (`Preempt` in the Scheduled Events documentation). This leaves pods 10 s to stop.
-const AZURE_SPOT: SignedDuration = SignedDuration::from_secs(20);
-
-/// Time reserved for pods to stop before the preemption time that Azure specifies, as in [`AZURE_SPOT`].
+/// The time that pods get to stop on an Azure Spot VM, whose notice period is only as long as the default grace period.
 const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
 
 /// The condition that AKS sets for both a Spot VM preemption and a rebalance recommendation.
@@ -371,7 +329,7 @@ pub const SIGNALS: &[Signal] = &[
         )
     },
     with_notice(
-        AWS_SPOT,
+        AWS_SPOT.saturating_sub(DEFAULT_GRACE_PERIOD),
         taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE),
     ),
     taint(
@@ -380,7 +338,7 @@ pub const SIGNALS: &[Signal] = &[
         NTH_SOURCE,
     ),
     with_notice(
-        AWS_LIFECYCLE_HOOK,
+        AWS_LIFECYCLE_HOOK.saturating_sub(DEFAULT_GRACE_PERIOD),
         taint(
             "aws-node-termination-handler/asg-lifecycle-termination",
             NTH,
@@ -417,7 +375,7 @@ pub const SIGNALS: &[Signal] = &[
         "Azure/AKS CHANGELOG.md",
     ),
     with_notice(
-        AZURE_SPOT,
+        AZURE_SPOT.saturating_sub(AZURE_STOP),
         Signal {
             kind: SignalKind::Condition,
             ..taint(
@@ -428,7 +386,7 @@ pub const SIGNALS: &[Signal] = &[
         },
     ),
     with_notice(
-        AZURE_SPOT,
+        AZURE_SPOT.saturating_sub(AZURE_STOP),
         taint(
             "aks-node-termination-handler/preempt",
             AKS_NTH,
@@ -506,23 +464,23 @@ pub struct Signals {
 
 impl Signals {
     /// Returns the configured signals that the node has, with taints before conditions.
-    fn evaluate(&self, node: &NodeView) -> impl Iterator<Item = SignalSummary> + Clone {
+    fn evaluate(&self, node: &NodeView) -> impl Iterator<Item = NodeRemoval> + Clone {
         let taints = self
             .taints
             .iter()
             .filter(|(key, _)| has_signal(node, SignalKind::Taint, key))
-            .map(|(key, notice)| SignalSummary {
+            .map(|(key, notice)| NodeRemoval {
                 by: format!("taint {key}").into(),
                 notice: *notice,
-                ..SignalSummary::default()
+                ..NodeRemoval::default()
             });
         let conditions = self
             .conditions
             .iter()
             .filter(|kind| has_signal(node, SignalKind::Condition, kind))
-            .map(|kind| SignalSummary {
+            .map(|kind| NodeRemoval {
                 by: format!("condition {kind}").into(),
-                ..SignalSummary::default()
+                ..NodeRemoval::default()
             });
         taints.chain(conditions)
     }
@@ -542,46 +500,26 @@ fn has_signal(node: &NodeView, kind: SignalKind, key: &str) -> bool {
     }
 }
 
-/// The combined result of a node's signals.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SignalSummary {
-    /// See [`NodeRemoval::by`].
-    pub by: Cow<'static, str>,
-    /// See [`NodeRemoval::soft`].
-    pub soft: bool,
-    /// See [`NodeRemoval::notice`].
-    pub notice: Option<SignedDuration>,
-    /// See [`NodeRemoval::deadline`].
-    pub deadline: Option<Timestamp>,
-    /// See [`NodeRemoval::only_cordoned`].
-    pub only_cordoned: bool,
-    /// See [`NodeRemoval::tainted_by`].
-    pub tainted_by: Option<&'static Evictor>,
-    /// See [`NodeRemoval::node_created_at`].
-    pub node_created_at: Timestamp,
-    pub traits: NodeTraits,
-}
-
 impl Signal {
     /// Evaluates this signal for a node that has it.
-    fn evaluate(&self, node: &NodeView) -> SignalSummary {
-        let summary = SignalSummary {
+    fn evaluate(&self, node: &NodeView) -> NodeRemoval {
+        let summary = NodeRemoval {
             by: self.by.into(),
             soft: self.soft,
             notice: self.notice,
-            ..SignalSummary::default()
+            ..NodeRemoval::default()
         };
         if self.key != PREEMPTION_SCHEDULED {
             return summary;
         }
 
         match node.preemption {
-            Some(Preemption::Advisory) => SignalSummary {
+            Some(Preemption::Advisory) => NodeRemoval {
                 soft: true,
                 notice: None,
                 ..summary
             },
-            Some(Preemption::Notice(Some(preemption_time))) => SignalSummary {
+            Some(Preemption::Notice(Some(preemption_time))) => NodeRemoval {
                 deadline: preemption_time.checked_sub(AZURE_STOP).ok(),
                 ..summary
             },
@@ -590,11 +528,11 @@ impl Signal {
     }
 }
 
-/// Evaluates a node's removal signals. Returns `None` if the node has none.
+/// Evaluates a node's removal signals, for [`NodeRemoval::observe`]. Returns `None` if the node has none.
 ///
 /// A hard signal takes precedence over a soft one, then the shortest notice period wins. Remaining ties are resolved in
 /// this order: a cordon, configured signals, the order of [`SIGNALS`].
-pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSummary> {
+pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<NodeRemoval> {
     let present = SIGNALS
         .iter()
         .filter(|signal| has_signal(node, signal.kind, signal.key));
@@ -610,10 +548,10 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
     let only_cordoned = others
         .clone()
         .all(|summary| summary.soft || summary.by == BELAY);
-    let cordon = node.unschedulable.then(|| SignalSummary {
+    let cordon = node.unschedulable.then(|| NodeRemoval {
         by: "cordoned".into(),
         only_cordoned,
-        ..SignalSummary::default()
+        ..NodeRemoval::default()
     });
 
     // `min_by_key` returns the first of several equal elements.
@@ -621,7 +559,7 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
         .into_iter()
         .chain(others)
         .min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))?;
-    Some(SignalSummary {
+    Some(NodeRemoval {
         tainted_by,
         node_created_at: node.created_at,
         traits: node.traits.clone(),

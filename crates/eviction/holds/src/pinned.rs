@@ -2,7 +2,8 @@
 //! module limits the wait.
 //!
 //! An evicted pinned pod is down until its node returns, so every hold on the node would lengthen its outage. kubectl
-//! sends all evictions concurrently, so a pod that Belay *would* hold counts too, for [`UNREQUESTED_GRACE`].
+//! sends all evictions concurrently, so a pod that Belay *would* hold counts too, for [`COMPONENT_WAIT`]. A client that
+//! evicts one pod at a time does not request that eviction until the pinned pod is gone.
 //!
 //! Nothing is stored in the API. The other holds have durable deadlines, and this hold ends at most one grace period
 //! after them.
@@ -28,21 +29,15 @@ use crate::eviction::busy::{PassReason, Step};
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
 use crate::evictors;
 use crate::hold::{self, Facts, Request, Rules};
-use crate::node_removal::{NodeRemoval, client_deadline, earlier};
+use crate::node_removal::{NodeRemoval, client_deadline};
 use crate::order::{Activity, Cause, ClientOrder, LastPod};
 use crate::policy::Unsupported;
+use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, earlier, later};
 use crate::view::{PodView, Strategy};
 use belay_kube_rules::Moment;
 
-/// How long a pinned pod waits for pods that have no EvictionHold. A client that evicts one pod at a time, or only some
-/// pods, does not request their eviction until the pinned pod is gone.
-pub const UNREQUESTED_GRACE: Duration = Duration::from_secs(30);
-
 /// How many requests a replica denies while it reads a pod's placement. Most such pods are not pinned.
 const MAX_UNREAD_DENIALS: u8 = 2;
-
-/// How long after the first request those denials end. kubectl retries every five seconds.
-const UNREAD_GRACE: Duration = Duration::from_secs(10);
 
 /// Another pod on the node that can be awaited.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,9 +196,7 @@ impl PinnedHoldState {
         neighbors: &[AwaitedNeighbor],
         now: Moment,
     ) -> Self {
-        let abandon_after = rules.abandon_after.unsigned_abs();
-        let current =
-            previous.filter(|memory| now.uptime.saturating_sub(memory.last) < abandon_after);
+        let current = previous.filter(|memory| now.since(memory.last) < rules.abandon_after);
         let Some(mut memory) = current else {
             return Self {
                 first: now,
@@ -239,7 +232,7 @@ pub fn decide(
     now: Moment,
 ) -> Decision {
     let memory = PinnedHoldState::updated(memory, rules, neighbors, now);
-    let is_grace_over = now.uptime.saturating_sub(memory.grace_started) >= UNREQUESTED_GRACE;
+    let is_grace_over = now.since(memory.grace_started) >= COMPONENT_WAIT;
 
     let held = match deadline(request, pinned, neighbors, memory.first.wall) {
         Some(deadline) if now.wall < deadline && !is_grace_over => {
@@ -256,8 +249,9 @@ pub fn decide(
 /// `is_counted` is false for a repeated review of one request.
 pub fn limit_to_read(pod: &PodView, decision: Decision, is_counted: bool, now: Moment) -> Decision {
     let Decision { held, mut memory } = decision;
-    let waited = now.uptime.saturating_sub(memory.first.uptime);
-    let is_over = memory.unread_denials >= MAX_UNREAD_DENIALS || waited >= UNREAD_GRACE;
+    let limit = CLIENT_RETRY * i32::from(MAX_UNREAD_DENIALS);
+    let is_over =
+        memory.unread_denials >= MAX_UNREAD_DENIALS || now.since(memory.first.uptime) >= limit;
     let (Some(if_pinned), false) = (held, is_over) else {
         return Decision { held: None, memory };
     };
@@ -265,18 +259,10 @@ pub fn limit_to_read(pod: &PodView, decision: Decision, is_counted: bool, now: M
     if is_counted {
         memory.unread_denials += 1;
     }
-    let grace_end = memory.first.wall.saturating_add(UNREAD_GRACE);
-    let deadline = if_pinned.deadline.min(grace_end.unwrap_or(Timestamp::MAX));
+    let deadline = if_pinned.deadline.min(later(memory.first.wall, limit));
     let awaited = "Belay has not read the pod's node selector and volumes yet, which decide when the pod is evicted; \
-                   waiting for the API server";
-    let held = Held::with_message(
-        pod,
-        "PlacementUnknown",
-        awaited.to_owned(),
-        None,
-        deadline,
-        now.wall,
-    );
+                   waiting for the API server".to_owned();
+    let held = Held::new(&pod.name, "PlacementUnknown", awaited, deadline, now.wall);
     Decision {
         held: Some(held),
         memory,
@@ -331,9 +317,7 @@ fn denial(
         "{why}, so it is evicted last; {}",
         describe(awaited, neighbors.len() - 1)
     );
-    Some(Held::with_message(
-        pod, reason, message, None, deadline, now,
-    ))
+    Some(Held::new(&pod.name, reason, message, deadline, now))
 }
 
 fn describe(awaited: &AwaitedNeighbor, others: usize) -> String {

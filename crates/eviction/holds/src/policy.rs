@@ -80,6 +80,13 @@ pub struct Protection {
     pub settings: Settings,
 }
 
+impl Consent {
+    /// Returns the consent of a workload's protection. Nothing limits a workload that has none.
+    pub fn of(protection: Option<&Protection>) -> Self {
+        protection.map_or(Self::Owner, |protection| protection.settings.consent)
+    }
+}
+
 /// Returns the policy that applies among those that select a Deployment. `targetRef` takes precedence over a selector,
 /// then the oldest policy wins, then the first by name. Every replica therefore chooses the same policy.
 pub fn effective_policy<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyView> {

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use crate::action::Action;
 use crate::handover::plan::{Input, Outlook, Plan, Preflight, Trial, TrialResult};
 use crate::handover::reconcile::reconcile;
-use crate::handover::{HandoverRules, Situation, Workload, situation};
+use crate::handover::{HandoverRules, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{BudgetEffect, Consent, Mode, Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
@@ -337,14 +337,9 @@ impl Scene {
                 .iter()
                 .filter_map(|hold| hold.status.failed_at())
                 .max(),
+            consent: Consent::of(self.protection.as_ref()),
             ..workload(&self.deployment, &self.sets, &self.pods, &self.leaving)
         }
-    }
-
-    pub(crate) fn situation(&self) -> Situation<'_> {
-        // The result borrows from the scene, not from this temporary collection of references.
-        let workload: Workload<'_> = self.workload();
-        situation(&workload, &self.pods[0], self.now)
     }
 
     /// Runs one reconcile with a history TTL of one hour.

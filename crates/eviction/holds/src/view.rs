@@ -28,9 +28,10 @@ use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeTraits, NodeView, Preemption};
 pub use self::shutdown::Shutdown;
-pub use self::startup::{MAX_PENDING, STALL_WAIT, Starting, Startup};
+pub use self::startup::{Starting, Startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
+use crate::time::later;
 pub use belay_kube_rules::object::{GroupKind, ObjectRef};
 
 /// The fields of a pod that decisions read.
@@ -94,8 +95,7 @@ impl PodView {
     /// As in Kubernetes, the pod must be continuously ready for `min_ready_seconds` (`pkg/api/v1/pod`, `IsPodAvailable`).
     pub fn available_at(&self, min_ready_seconds: i32) -> Option<Timestamp> {
         let wait = SignedDuration::from_secs(i64::from(min_ready_seconds.max(0)));
-        self.ready_since
-            .map(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX))
+        self.ready_since.map(|since| later(since, wait))
     }
 
     /// Returns whether the pod has been ready for `min_ready_seconds`.

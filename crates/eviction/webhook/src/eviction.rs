@@ -15,28 +15,16 @@ use belay_holds::eviction::{self, BusyRuleResult};
 use belay_holds::evictors::pace::Pace;
 use belay_holds::hold;
 use belay_holds::view::hold::{HoldView, Phase};
-use belay_kube_rules::Moment;
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
+pub use super::eviction_review::Entry;
+use super::eviction_review::EvictionReview;
 use super::memory::PodMemoryGuard;
 use super::review::{AdmissionResponse, Denial, Eviction, Request};
 use super::{Handlers, limits, pinned, stale_cache, unseen_policy};
-use belay_cache::live::busy_rule::BusyRuleCheck;
-use belay_cache::live::pods::{LiveReader, READ_TIMEOUT};
-use belay_cache::settings::Settings;
+use belay_cache::live::pods::READ_TIMEOUT;
 use belay_client::watch;
-
-/// The entry of the webhook configuration through which a review arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entry {
-    /// `eviction.hold.belay.dev`.
-    First,
-    /// A standby entry. It holds pods like the first entry, but counts no reviews and returns no warnings. It does not
-    /// remember releases, because the first entry may be called a moment later and would no longer know the reason for
-    /// the release.
-    Standby,
-}
 
 /// Handles the review of an eviction.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> AdmissionResponse {
@@ -63,13 +51,7 @@ async fn answer_after(
     let eviction: Eviction<'_> = request.parse_object().unwrap_or_default();
     let request = &hold_request(request, &eviction);
 
-    // All reads of one review share one time limit.
     let started = Instant::now();
-    let live = || {
-        let elapsed = waited.saturating_add(started.elapsed());
-        let reader = handlers.live.as_ref()?;
-        Some(reader.with_elapsed(elapsed))
-    };
 
     // Endpoints lag, so a replica that just started can receive requests before it syncs. Wait for the sync, because an
     // eviction cannot be undone.
@@ -77,42 +59,34 @@ async fn answer_after(
         watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
     let settings = &handlers.settings.load_full();
-
-    let signal_check =
-        stale_cache::hold_for_unseen_signal(handlers, settings, request, live().as_ref()).await;
-    let (signal_hold, signal_warning) = hold_or_warning(signal_check);
-    let is_policy_unseen =
-        unseen_policy::is_cache_behind(handlers, settings, request, live().as_ref()).await;
-    let by_rule = check_busy_rule(handlers, entry, settings, request, live().as_ref()).await;
-    let pinned_check = pinned::hold_if_pinned(
+    let review = EvictionReview {
         handlers,
-        entry == Entry::First,
         settings,
         request,
-        &by_rule,
-        live().as_ref(),
-    )
-    .await;
+        entry,
+        started,
+        waited,
+    };
+
+    let signal_check = stale_cache::hold_for_unseen_signal(review).await;
+    let (signal_hold, signal_warning) = hold_or_warning(signal_check);
+    let is_policy_unseen = unseen_policy::is_cache_behind(review).await;
+    let by_rule = check_busy_rule(review).await;
+    let pinned_check = pinned::hold_if_pinned(review, &by_rule).await;
     let (pinned_hold, pinned_warning) = hold_or_warning(pinned_check);
 
     let outcome = eviction::decide(by_rule, || match pinned_hold {
-        Some(held) => Some(unrecorded_hold(held)),
-        None => check_policy(handlers, entry, settings, request),
+        Some(held) => Some(hold::Decision::unstored(Decided::Hold(held))),
+        None if settings.hold_enabled => {
+            Some(review.with_facts(|facts| decide_by_policy(review, facts)))
+        }
+        None => None,
     });
     if outcome.is_decided_by_rule {
-        extend_drain_without_policy(handlers, settings, request);
+        review.with_facts(|facts| extend_drain(review, facts, &mut handlers.victims.lock()));
     }
 
-    let stale_check = stale_cache::hold_if_stale(
-        handlers,
-        settings,
-        request,
-        outcome.is_allowed_by_rule,
-        is_policy_unseen,
-        &outcome.answer,
-        live().as_ref(),
-    )
-    .await;
+    let stale_check = stale_cache::hold_if_stale(review, &outcome, is_policy_unseen).await;
     let (stale_hold, read_warning) = hold_or_warning(stale_check);
     let unseen_hold_warning = stale_cache::unseen_hold_warning(handlers, &outcome.answer);
 
@@ -166,60 +140,36 @@ fn hold_or_warning(check: Result<Option<Held>, String>) -> (Option<Held>, Option
     }
 }
 
-/// Returns a decision that denies the eviction, and creates no EvictionHold.
-fn unrecorded_hold(held: Held) -> hold::Decision {
-    hold::Decision {
-        answer: Decided::Hold(held),
-        memory: None,
-        record: None,
-    }
-}
-
 /// Evaluates the busy rule that selects the pod, using this replica's in-memory state.
-async fn check_busy_rule(
-    handlers: &Handlers,
-    entry: Entry,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    live: Option<&LiveReader>,
-) -> BusyRuleResult {
-    if !handlers.are_governed_pods_synced() {
+async fn check_busy_rule(review: EvictionReview<'_>) -> BusyRuleResult {
+    if !review.handlers.are_governed_pods_synced() {
         return BusyRuleResult::NotSynced;
     }
 
-    let check = BusyRuleCheck {
-        index: &handlers.index,
-        health: &handlers.rule_health,
-        live,
-        rules: &settings.rules,
-        now: handlers.clock.now().wall,
-    };
+    let live = review.live();
+    let check = review.busy_rule_check(live.as_ref());
     check
-        .evaluate(request, |facts| {
-            decide_by_rule(handlers, entry, settings, request, facts)
-        })
+        .evaluate(review.request, |facts| decide_by_rule(review, facts))
         .await
 }
 
 /// Decides by the pod's busy rule, and queues the EvictionHold if the decision has one. Stores the resulting state,
 /// except for a release through a standby entry.
-fn decide_by_rule(
-    handlers: &Handlers,
-    entry: Entry,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    facts: &Facts<'_>,
-) -> Step {
-    let now = handlers.clock.now();
+fn decide_by_rule(review: EvictionReview<'_>, facts: &Facts<'_>) -> Step {
+    let EvictionReview {
+        handlers, request, ..
+    } = review;
+    let rules = &review.settings.rules;
+    let now = review.now();
     let mut memory = handlers.busy_victims.lock();
     let uid = &facts.state_inputs.pod.uid;
     let remembered = memory.get(uid);
-    let step = busy_eviction::decide(request, &settings.rules, facts, remembered.as_ref(), now);
+    let step = busy_eviction::decide(request, rules, facts, remembered.as_ref(), now);
     let Step::Decided(decision) = &step else {
         return step;
     };
 
-    let may_remember = entry == Entry::First || decision.release().is_none();
+    let may_remember = review.entry == Entry::First || decision.release().is_none();
     if may_remember && let Some(updated) = decision.memory {
         memory.put(uid, updated);
     }
@@ -230,41 +180,17 @@ fn decide_by_rule(
     step
 }
 
-/// Evaluates the policy that protects the pod's Deployment. Returns `None` if handovers are disabled.
-fn check_policy(
-    handlers: &Handlers,
-    entry: Entry,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-) -> Option<hold::Decision> {
-    if !settings.hold_enabled {
-        return None;
-    }
-
-    let now = handlers.clock.now();
-    let decision = handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        handlers.is_synced(),
-        |facts| decide_by_policy(handlers, entry, settings, request, facts, now),
-    );
-    Some(decision)
-}
-
 /// Decides by the workload's policy, and stores the resulting state. A standby entry does not store a new release.
 /// Queues the EvictionHold if the decision has one, and otherwise extends the current drain.
-fn decide_by_policy(
-    handlers: &Handlers,
-    entry: Entry,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    facts: &hold::Facts<'_>,
-    now: Moment,
-) -> hold::Decision {
+fn decide_by_policy(review: EvictionReview<'_>, facts: &hold::Facts<'_>) -> hold::Decision {
+    let EvictionReview {
+        handlers, request, ..
+    } = review;
+    let rules = &review.settings.rules;
+    let now = review.now();
     let mut memory = handlers.victims.lock();
     let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
-    let mut decision = hold::decide(request, &settings.rules, facts, remembered.as_ref(), now);
+    let mut decision = hold::decide(request, rules, facts, remembered.as_ref(), now);
     let Some(victim) = facts.victim else {
         return decision;
     };
@@ -274,12 +200,12 @@ fn decide_by_policy(
             let previous = facts.hold.map(HoldView::object);
             handlers.recorder.replace(request.namespace, previous, spec);
         }
-        None => extend_drain(handlers, settings, request, facts, &mut memory, now),
+        None => extend_drain(review, facts, &mut memory),
     }
 
     if let Some(updated) = decision.memory {
         let was_released = remembered.is_some_and(|memory| memory.released);
-        let may_remember_release = entry == Entry::First || was_released;
+        let may_remember_release = review.entry == Entry::First || was_released;
         let state = LocalHoldState {
             released: updated.released && may_remember_release,
             ..updated
@@ -290,51 +216,30 @@ fn decide_by_policy(
     decision
 }
 
-/// Calls [`extend_drain`] for an eviction that a busy rule decided, which does not reach [`decide_by_policy`].
-fn extend_drain_without_policy(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-) {
-    handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        true,
-        |facts| {
-            let mut memory = handlers.victims.lock();
-            let now = handlers.clock.now();
-            extend_drain(handlers, settings, request, facts, &mut memory, now);
-        },
-    );
-}
-
 /// Records an eviction request against the drain of the pod's handover, if there is one. This keeps the drain active,
 /// even after the release and while a busy rule decides the response. Ignores dry runs, terminating pods and requests
 /// for another UID.
 fn extend_drain(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
+    review: EvictionReview<'_>,
     facts: &hold::Facts<'_>,
     memory: &mut PodMemoryGuard<'_, LocalHoldState>,
-    now: Moment,
 ) {
     let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else {
         return;
     };
-    let is_for_other_pod = request.uid.is_some_and(|uid| uid != &*victim.uid);
-    if request.dry_run || victim.terminating || is_for_other_pod {
+    let is_for_other_pod = review.request.uid.is_some_and(|uid| uid != &*victim.uid);
+    if review.request.dry_run || victim.terminating || is_for_other_pod {
         return;
     }
 
+    let now = review.now();
     let remembered = memory.get(&victim.uid);
     let drain = Drain::current(
         &victim.uid,
         remembered.as_ref(),
         facts.hold,
         workload.deployment,
-        settings.rules.abandon_after,
+        review.settings.rules.abandon_after,
         now,
     );
 
@@ -348,7 +253,7 @@ fn extend_drain(
     if let Some(hold) = drain.hold
         && hold.status.phase != Phase::Completed
     {
-        handlers.recorder.record_retry(hold, now);
+        review.handlers.recorder.record_retry(hold, now);
     }
 }
 

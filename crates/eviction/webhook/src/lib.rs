@@ -10,6 +10,7 @@
 pub mod binding;
 pub mod canary;
 pub mod eviction;
+mod eviction_review;
 pub mod leaf;
 mod limits;
 pub mod memory;

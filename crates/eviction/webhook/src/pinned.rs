@@ -7,22 +7,17 @@ mod state;
 use belay_busy_rules::eviction as busy_eviction;
 use belay_busy_rules::eviction::ReadSource;
 use belay_cache::index::{LeavingPod, PodKey};
-use belay_cache::live::busy_rule::BusyRuleCheck;
 use belay_cache::live::pinned::{Placement, ReadError};
 use belay_cache::live::pods::LiveReader;
-use belay_cache::settings::Settings;
 use belay_holds::answer::Held;
-use belay_holds::eviction::busy::Step;
 use belay_holds::eviction::{self, BusyRuleResult};
 use belay_holds::hold;
 use belay_holds::node_removal::NodeRemoval;
 use belay_holds::order::{ClientOrder, LastPod, Neighbor};
 use belay_holds::pinned::{self, AwaitedNeighbor, PinnedPod};
 use belay_holds::view::PodView;
-use belay_kube_rules::Moment;
-use tokio::time::Instant;
 
-use super::Handlers;
+use super::eviction_review::{Entry, EvictionReview};
 use super::memory::PinnedState;
 use state::PinnedStates;
 pub use state::PlacementReads;
@@ -32,28 +27,22 @@ pub use state::PlacementReads;
 /// If Belay cannot read the pod's node, or does not learn its placement in time, the pod is not held, and the error is a
 /// warning for the eviction client.
 pub(super) async fn hold_if_pinned(
-    handlers: &Handlers,
-    is_first_entry: bool,
-    settings: &Settings,
-    request: &hold::Request<'_>,
+    review: EvictionReview<'_>,
     by_rule: &BusyRuleResult,
-    live: Option<&LiveReader>,
 ) -> Result<Option<Held>, String> {
-    if !settings.pinned_pods_last {
-        return Ok(None);
-    }
-    let Some(reader) = live else {
+    let Some(reader) = &review.handlers.live else {
         return Ok(None);
     };
+    if !review.settings.pinned_pods_last {
+        return Ok(None);
+    }
 
+    let abandon_after = review.settings.rules.abandon_after.unsigned_abs();
+    let states = PinnedStates::new(review.handlers, abandon_after);
     let check = PinnedCheck {
-        handlers,
-        settings,
-        request,
-        is_first_entry,
-        states: PinnedStates::new(handlers, settings.rules.abandon_after.unsigned_abs()),
+        review,
+        states,
         reader,
-        started: Instant::now(),
     };
     check.run(by_rule).await
 }
@@ -80,22 +69,20 @@ impl Candidate {
 
 /// The check of one eviction request.
 struct PinnedCheck<'a> {
-    handlers: &'a Handlers,
-    settings: &'a Settings,
-    request: &'a hold::Request<'a>,
-    /// The standby entries review the same request, so only the first entry counts it as a retry.
-    is_first_entry: bool,
+    review: EvictionReview<'a>,
     states: PinnedStates,
     reader: &'a LiveReader,
-    started: Instant,
 }
 
 impl PinnedCheck<'_> {
     async fn run(&self, by_rule: &BusyRuleResult) -> Result<Option<Held>, String> {
-        let namespace = self.request.namespace;
-        let name = self.request.name;
-        let Some(LeavingPod { pod, removal }) =
-            self.handlers.index.possibly_pinned_pod(namespace, name)
+        let namespace = self.review.request.namespace;
+        let name = self.review.request.name;
+        let Some(LeavingPod { pod, removal }) = self
+            .review
+            .handlers
+            .index
+            .possibly_pinned_pod(namespace, name)
         else {
             return Ok(None);
         };
@@ -140,13 +127,17 @@ impl PinnedCheck<'_> {
 
     /// Reads whether the pod's node is being removed. kubectl evicts right after it cordons, so the cache can be behind.
     async fn read_removal(&self, pod: &PodView) -> Result<Option<NodeRemoval>, String> {
-        let problem = match self.live().read_removal(pod, &self.settings.signals).await {
+        let problem = match self
+            .live()
+            .read_removal(pod, &self.review.settings.signals)
+            .await
+        {
             Ok(removal) => return Ok(removal),
             Err(problem) => problem,
         };
 
         // The cache can have caught up during a slow read.
-        let index = &self.handlers.index;
+        let index = &self.review.handlers.index;
         let cached = index.possibly_pinned_pod(&pod.namespace, &pod.name);
         match cached.and_then(|cached| cached.removal) {
             Some(removal) => Ok(Some(removal)),
@@ -162,7 +153,7 @@ impl PinnedCheck<'_> {
         known: Option<Placement>,
     ) -> Result<Placement, ReadError> {
         let live = self.live();
-        if self.request.dry_run {
+        if self.review.request.dry_run {
             return live.read_placement(pod, known).await;
         }
 
@@ -172,7 +163,7 @@ impl PinnedCheck<'_> {
 
     /// Returns a reader with the time that remains for this request's reads.
     fn live(&self) -> LiveReader {
-        self.reader.with_elapsed(self.started.elapsed())
+        self.reader.with_elapsed(self.review.elapsed())
     }
 
     /// Returns `None` if the cache or this replica's memory shows that the pod does not leave last.
@@ -182,14 +173,9 @@ impl PinnedCheck<'_> {
         pod: &PodView,
         removal: Option<&NodeRemoval>,
     ) -> Option<Candidate> {
-        let Self {
-            handlers,
-            settings,
-            request,
-            ..
-        } = *self;
+        let review = self.review;
 
-        let client_order = pinned::client_order(request, removal);
+        let client_order = pinned::client_order(review.request, removal);
         let known_placement = if pod.shutdown.group.is_daemon() {
             match client_order {
                 ClientOrder::WithDaemons => Some(Placement::Pinned),
@@ -199,16 +185,10 @@ impl PinnedCheck<'_> {
             self.states.get(&pod.uid).placement
         };
 
-        let last_pod = handlers.index.with_eviction_facts(
-            request.namespace,
-            request.name,
-            &settings.default_policy,
-            handlers.is_synced(),
-            |facts| {
-                let now = handlers.clock.now();
-                pinned::candidate(request, &settings.rules, by_rule, facts, now)
-            },
-        )?;
+        let rules = &review.settings.rules;
+        let last_pod = review.with_facts(|facts| {
+            pinned::candidate(review.request, rules, by_rule, facts, review.now())
+        })?;
         if known_placement == Some(Placement::Free) {
             return None;
         }
@@ -223,9 +203,9 @@ impl PinnedCheck<'_> {
     /// Returns the node's other pods that a policy or a busy rule holds or would hold. If `is_node_removed` and Belay
     /// held a pod there in this drain, appends the terminating and released pods that still have time to leave.
     async fn neighbors(&self, pod: &PodView, is_node_removed: bool) -> Vec<AwaitedNeighbor> {
-        let Self {
+        let EvictionReview {
             handlers, settings, ..
-        } = *self;
+        } = self.review;
         let node = pod.node.as_deref().unwrap_or_default();
         let mut protected = handlers
             .index
@@ -239,9 +219,13 @@ impl PinnedCheck<'_> {
                 name,
                 uid: None,
                 dry_run: false,
-                ..*self.request
+                ..*self.review.request
             };
-            neighbors.extend(predict_hold(handlers, settings, &request).await);
+            let review = EvictionReview {
+                request: &request,
+                ..self.review
+            };
+            neighbors.extend(predict_hold(review).await);
         }
 
         if is_node_removed {
@@ -276,7 +260,7 @@ impl PinnedCheck<'_> {
 
     /// Returns whether a neighbor is known not to be pinned. Any other neighbor may be waiting for this pod.
     async fn is_free(&self, pod: &PodView) -> bool {
-        let index = &self.handlers.index;
+        let index = &self.review.handlers.index;
         let cached = index.possibly_pinned_pod(&pod.namespace, &pod.name);
         if cached.is_none() {
             return true;
@@ -296,19 +280,27 @@ impl PinnedCheck<'_> {
         is_placement_known: bool,
     ) -> Option<Held> {
         let pod = pinned_pod.pod;
-        let rules = &self.settings.rules;
-        let now = self.handlers.clock.now();
+        let rules = &self.review.settings.rules;
+        let now = self.review.now();
+        // The standby entries review the same request, so only the first entry counts it as a retry.
+        let is_counted = self.review.entry == Entry::First;
         let decide = |state: &mut PinnedState| {
-            let mut decision =
-                pinned::decide(self.request, rules, pinned_pod, awaited, state.memory, now);
+            let mut decision = pinned::decide(
+                self.review.request,
+                rules,
+                pinned_pod,
+                awaited,
+                state.memory,
+                now,
+            );
             if !is_placement_known {
-                decision = pinned::limit_to_read(pod, decision, self.is_first_entry, now);
+                decision = pinned::limit_to_read(pod, decision, is_counted, now);
             }
             state.memory = Some(decision.memory);
             decision.held
         };
 
-        if self.request.dry_run {
+        if self.review.request.dry_run {
             decide(&mut self.states.get(&pod.uid))
         } else {
             self.states.update(&pod.uid, decide)
@@ -317,60 +309,36 @@ impl PinnedCheck<'_> {
 }
 
 /// Evaluates an eviction from the cache and this replica's memory, and changes neither.
-async fn predict_hold(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-) -> Option<AwaitedNeighbor> {
-    let rules = &settings.rules;
-    let now = handlers.clock.now();
+async fn predict_hold(review: EvictionReview<'_>) -> Option<AwaitedNeighbor> {
+    let EvictionReview {
+        handlers, request, ..
+    } = review;
+    let rules = &review.settings.rules;
+    let now = review.now();
 
-    let check = BusyRuleCheck {
-        index: &handlers.index,
-        health: &handlers.rule_health,
-        live: None,
-        rules,
-        now: now.wall,
+    let predict_by_rule = |facts: &busy_eviction::Facts<'_>| {
+        let memory = handlers
+            .busy_victims
+            .lock()
+            .get(&facts.state_inputs.pod.uid);
+        let mut facts = facts.clone();
+        if facts.source == ReadSource::Cached {
+            facts.source = ReadSource::Predicted;
+        }
+        busy_eviction::decide(request, rules, &facts, memory.as_ref(), now)
     };
-    let by_rule = check
-        .evaluate(request, |facts| {
-            predict_by_rule(handlers, settings, request, facts, now)
-        })
-        .await;
+    let check = review.busy_rule_check(None);
+    let by_rule = check.evaluate(request, predict_by_rule).await;
 
-    handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        true,
-        |facts| {
-            let memory = facts
-                .victim
-                .and_then(|victim| handlers.victims.lock().get(&victim.uid));
-            let outcome = eviction::decide(by_rule, || {
-                Some(hold::decide(request, rules, facts, memory.as_ref(), now))
-            });
-            AwaitedNeighbor::held(&outcome, facts)
-        },
-    )
-}
-
-/// Decides by the pod's busy rule, and stores nothing.
-fn predict_by_rule(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    facts: &busy_eviction::Facts<'_>,
-    now: Moment,
-) -> Step {
-    let uid = &facts.state_inputs.pod.uid;
-    let memory = handlers.busy_victims.lock().get(uid);
-
-    let mut facts = facts.clone();
-    if facts.source == ReadSource::Cached {
-        facts.source = ReadSource::Predicted;
-    }
-    busy_eviction::decide(request, &settings.rules, &facts, memory.as_ref(), now)
+    review.with_facts(|facts| {
+        let memory = facts
+            .victim
+            .and_then(|victim| handlers.victims.lock().get(&victim.uid));
+        let outcome = eviction::decide(by_rule, || {
+            Some(hold::decide(request, rules, facts, memory.as_ref(), now))
+        });
+        AwaitedNeighbor::held(&outcome, facts)
+    })
 }
 
 /// Logs a failed read, and returns the warning for the eviction client.

@@ -3,26 +3,24 @@
 use belay_busy_rules::{OnBusy, is_exempt};
 use belay_client::connection::RECONNECTED_WITHIN;
 use belay_holds::answer::{Allowed, Answer as Decided, Held};
+use belay_holds::eviction::EvictionOutcome;
 use belay_holds::hold;
-use belay_holds::hold::UNRECORDED_GRACE;
-use belay_holds::hold::stale_cache::{self, PodProtection, STALE_CACHE_GRACE};
+use belay_holds::hold::stale_cache::{self, PodProtection};
 use belay_holds::node_affinity::TEMPLATE_HASH_LABEL;
+use belay_holds::time::COMPONENT_WAIT;
 use belay_holds::view::{PodView, Strategy};
-use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::Handlers;
+use super::eviction_review::EvictionReview;
 use super::memory::StaleSince;
 use belay_cache::index::{WorkloadKey, derive_workload_name};
-use belay_cache::live::pods::LiveReader;
 use belay_cache::live::removal::await_signal;
 use belay_cache::populate::HOLDS_WATCH;
-use belay_cache::settings::Settings;
 use belay_cache::{held_pod, project};
 
 // Holds that wait for the cache must outlast the recovery.
-const _: () = assert!(RECONNECTED_WITHIN.as_secs() < STALE_CACHE_GRACE.as_secs());
-const _: () = assert!(RECONNECTED_WITHIN.as_secs() < UNRECORDED_GRACE.as_secs());
+const _: () = assert!(RECONNECTED_WITHIN.as_secs() < COMPONENT_WAIT.as_secs().unsigned_abs());
 
 /// The protection of a pod that only a handover protects, and only while it is ready.
 const BY_POLICY: PodProtection = PodProtection {
@@ -32,41 +30,38 @@ const BY_POLICY: PodProtection = PodProtection {
 };
 
 /// Returns a short hold if the cache would allow the eviction, but a live read shows that the pod may be protected.
-/// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
 /// `is_policy_unseen` means that a policy reports the workload as protected, although the cache does not.
 ///
 /// If the read fails, the pod is held only if the cache or `is_policy_unseen` shows that a handover would protect it.
 /// If it is not held, the cached decision applies, and the error is a warning for the eviction client.
 pub(super) async fn hold_if_stale(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    is_allowed_by_rule: bool,
+    review: EvictionReview<'_>,
+    cached: &EvictionOutcome,
     is_policy_unseen: bool,
-    cached_answer: &Decided,
-    live: Option<&LiveReader>,
 ) -> Result<Option<Held>, String> {
     // A live read can only add a hold, so an eviction that is already held needs none.
-    if matches!(cached_answer, Decided::Hold(_)) {
+    if cached.answer.held().is_some() || !review.can_hold() {
         return Ok(None);
     }
 
-    let now = handlers.clock.now().wall;
-    if settings.rules.excludes(request.namespace) || !handlers.is_synced() {
-        return Ok(None);
-    }
-    let needs_read =
-        is_policy_unseen || may_be_stale(handlers, settings, request, cached_answer, now);
-    if !needs_read {
+    // A pod that was held is already cached. Do not override its deadline or release.
+    let may_be_stale = review.with_facts(|facts| {
+        stale_cache::may_be_stale(&cached.answer, facts.victim, review.now().wall)
+            && !was_held(review.handlers, facts)
+    });
+    if !is_policy_unseen && !may_be_stale {
         return Ok(None);
     }
 
-    let Some(reader) = live else { return Ok(None) };
+    let Some(reader) = review.live() else {
+        return Ok(None);
+    };
+    let request = review.request;
     let pod = match reader.read_pod(request.namespace, request.name).await {
         Ok(Some(pod)) => pod,
         Ok(None) => return Ok(None),
         Err(problem) => {
-            return match hold_unread_pod(handlers, settings, request, is_policy_unseen, now) {
+            return match hold_unread_pod(review, is_policy_unseen) {
                 Some(held) => Ok(Some(held)),
                 None => Err(report_failure(request, "pod", &problem)),
             };
@@ -75,62 +70,53 @@ pub(super) async fn hold_if_stale(
 
     let view = project::pod(&pod, false);
     let meta = &pod.metadata;
-    let by_policy = policy_protection(handlers, settings, request, meta);
+    let by_policy = policy_protection(review, meta);
     // If the cache already shows the pod as running but not ready, the decision has accounted for that.
-    let is_cached_as_unready = *cached_answer == Decided::Allow(Allowed::NotReady);
+    let is_cached_as_unready = cached.answer == Decided::Allow(Allowed::NotReady);
     let protection = PodProtection {
-        rule: !is_allowed_by_rule && has_holding_rule(handlers, meta, view.ready_since.is_some()),
+        rule: !cached.is_allowed_by_rule
+            && has_holding_rule(review.handlers, meta, view.ready_since.is_some()),
         policy: by_policy.may_be_protected || is_policy_unseen,
         unready: by_policy.strategy == Some(Strategy::Recreate) && !is_cached_as_unready,
     };
-    Ok(hold_briefly(handlers, settings, request, &view, protection))
+    Ok(hold_briefly(review, &view, protection))
 }
 
 /// Returns a short hold if the default policy protects the pod, and the cache may lack the removal signal of its node. If
 /// the node still cannot be read when that hold ends, the error is a warning for the eviction client.
 pub(super) async fn hold_for_unseen_signal(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    live: Option<&LiveReader>,
+    review: EvictionReview<'_>,
 ) -> Result<Option<Held>, String> {
-    let Some(reader) = live else { return Ok(None) };
-    if !handlers.is_synced() {
+    let Some(reader) = review.live() else {
+        return Ok(None);
+    };
+    if !review.can_hold() {
         return Ok(None);
     }
 
-    let Some(unseen) = await_signal(&handlers.index, settings, request, reader).await else {
+    let request = review.request;
+    let Some(unseen) =
+        await_signal(&review.handlers.index, review.settings, request, &reader).await
+    else {
         return Ok(None);
     };
-    match (
-        hold_briefly(handlers, settings, request, &unseen.pod, BY_POLICY),
-        unseen.problem,
-    ) {
+    match (hold_briefly(review, &unseen.pod, BY_POLICY), unseen.problem) {
         (None, Some(problem)) => Err(report_failure(request, "pod's node", &problem)),
         (held, _) => Ok(held),
     }
 }
 
 /// Holds a pod that could not be read, if a handover would protect it once it is ready.
-fn hold_unread_pod(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    is_policy_unseen: bool,
-    now: Timestamp,
-) -> Option<Held> {
-    if !settings.hold_enabled {
+fn hold_unread_pod(review: EvictionReview<'_>, is_policy_unseen: bool) -> Option<Held> {
+    if !review.settings.hold_enabled {
         return None;
     }
 
-    let view = handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        true,
-        |facts| stale_cache::assume_ready(request, facts, is_policy_unseen, now),
-    )?;
-    hold_briefly(handlers, settings, request, &view, BY_POLICY)
+    let now = review.now().wall;
+    let view = review.with_facts(|facts| {
+        stale_cache::assume_ready(review.request, facts, is_policy_unseen, now)
+    })?;
+    hold_briefly(review, &view, BY_POLICY)
 }
 
 /// Logs a failed read, and returns the warning for the eviction client.
@@ -150,28 +136,20 @@ fn report_failure(request: &hold::Request<'_>, object: &str, problem: &str) -> S
 
 /// Holds a protected pod until the cache has had time to catch up.
 fn hold_briefly(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
+    review: EvictionReview<'_>,
     view: &PodView,
     protection: PodProtection,
 ) -> Option<Held> {
-    let now = handlers.clock.now();
-    let mut memory = handlers.stale_pods.lock();
-    let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
-    let held = stale_cache::hold(
-        request,
-        &settings.rules,
-        view,
-        protection,
-        first_request,
-        now,
-    );
+    let now = review.now();
+    let rules = &review.settings.rules;
+    let mut memory = review.handlers.stale_pods.lock();
+    let first = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
 
-    if held.is_some() && !request.dry_run {
-        memory.put(&view.uid, StaleSince(first_request));
+    let held = stale_cache::hold(review.request, rules, view, protection, first, now)?;
+    if !review.request.dry_run {
+        memory.put(&view.uid, StaleSince(first));
     }
-    held
+    Some(held)
 }
 
 /// Returns the warning for a hold that expired because its EvictionHold never appeared in the cache, if a failing watch
@@ -189,27 +167,6 @@ pub(super) fn unseen_hold_warning(handlers: &Handlers, answer: &Decided) -> Opti
     Some(format!(
         "belay: the eviction is allowed because the webhook cannot see the pod's EvictionHold; {error}"
     ))
-}
-
-/// Returns whether a stale cache could have caused `cached_answer`.
-fn may_be_stale(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    cached_answer: &Decided,
-    now: Timestamp,
-) -> bool {
-    handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        true,
-        // A pod that was held is already cached. Do not override its deadline or release.
-        |facts| {
-            stale_cache::may_be_stale(cached_answer, facts.victim, now)
-                && !was_held(handlers, facts)
-        },
-    )
 }
 
 /// Returns whether the pod has an EvictionHold, or this replica remembers holding it for a handover.
@@ -235,13 +192,8 @@ struct PolicyProtection {
     may_be_protected: bool,
 }
 
-fn policy_protection(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    meta: &ObjectMeta,
-) -> PolicyProtection {
-    if !settings.hold_enabled {
+fn policy_protection(review: EvictionReview<'_>, meta: &ObjectMeta) -> PolicyProtection {
+    if !review.settings.hold_enabled {
         return PolicyProtection::default();
     }
 
@@ -257,10 +209,11 @@ fn policy_protection(
         return PolicyProtection::default();
     };
 
-    let index = &handlers.index;
-    let namespace = request.namespace;
-    let default_policy = &settings.default_policy;
-    let strategy = index.strategy_if_held(namespace, &workload, default_policy, request.evictor);
+    let index = &review.handlers.index;
+    let namespace = review.request.namespace;
+    let default_policy = &review.settings.default_policy;
+    let strategy =
+        index.strategy_if_held(namespace, &workload, default_policy, review.request.evictor);
 
     // The workload and its policy can be as new as the pod, so a stale cache cannot show that the pod is unprotected.
     // A missing Deployment is a sign of a stale cache. A missing Argo Rollout is not, because that watch is optional.
@@ -273,7 +226,7 @@ fn policy_protection(
             )
             .is_none();
     let may_be_unseen = is_deployment_missing
-        || (handlers.stale_error().is_some()
+        || (review.handlers.stale_error().is_some()
             && index
                 .consent(namespace, &workload, default_policy)
                 .is_none());

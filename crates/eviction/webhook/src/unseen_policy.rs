@@ -6,13 +6,11 @@
 
 use std::time::Duration;
 
-use belay_cache::live::pods::LiveReader;
-use belay_cache::settings::Settings;
 use belay_holds::hold::{self, stale_cache};
 use belay_holds::policy::is_opted_out;
 use tokio::time::Instant;
 
-use super::Handlers;
+use super::eviction_review::EvictionReview;
 
 /// The limit for the read and the wait. It leaves time for the other live reads of the request.
 const TIMEOUT: Duration = Duration::from_millis(400);
@@ -21,25 +19,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns whether a policy reports the pod's workload as protected, although the cache still does not after a short
 /// wait. If the read fails, the cache decides.
-pub(super) async fn is_cache_behind(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-    live: Option<&LiveReader>,
-) -> bool {
-    let namespace = request.namespace;
-    let name = request.name;
-    if !settings.hold_enabled || settings.rules.excludes(namespace) || !handlers.is_synced() {
-        return false;
-    }
-    let Some(reader) = live else {
+pub(super) async fn is_cache_behind(review: EvictionReview<'_>) -> bool {
+    let hold::Request {
+        namespace,
+        name,
+        evictor,
+        ..
+    } = *review.request;
+    let is_cached_as_unprotected = || {
+        review
+            .with_facts(|facts| stale_cache::needs_policy(review.request, facts, review.now().wall))
+    };
+
+    let Some(reader) = review.live() else {
         return false;
     };
-    if !is_cached_as_unprotected(handlers, settings, request) {
+    if !review.settings.hold_enabled || !review.can_hold() || !is_cached_as_unprotected() {
         return false;
     }
 
-    let Some(workload) = handlers.index.workload_of_pod(namespace, name) else {
+    let Some(workload) = review.handlers.index.workload_of_pod(namespace, name) else {
         return false;
     };
     // An opt-out applies immediately, even if no controller updates the policy's status.
@@ -48,7 +47,7 @@ pub(super) async fn is_cache_behind(
     }
 
     let deadline = Instant::now() + TIMEOUT;
-    let is_reported_protected = reader.is_reported_protected(&workload, request.evictor);
+    let is_reported_protected = reader.is_reported_protected(&workload, evictor);
     match tokio::time::timeout_at(deadline, is_reported_protected).await {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => return false,
@@ -58,25 +57,11 @@ pub(super) async fn is_cache_behind(
         }
     }
 
-    while is_cached_as_unprotected(handlers, settings, request) {
+    while is_cached_as_unprotected() {
         if Instant::now() >= deadline {
             return true;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
-}
-
-fn is_cached_as_unprotected(
-    handlers: &Handlers,
-    settings: &Settings,
-    request: &hold::Request<'_>,
-) -> bool {
-    handlers.index.with_eviction_facts(
-        request.namespace,
-        request.name,
-        &settings.default_policy,
-        true,
-        |facts| stale_cache::needs_policy(request, facts, handlers.clock.now().wall),
-    )
 }

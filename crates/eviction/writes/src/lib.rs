@@ -29,11 +29,11 @@ use belay_holds::action::{Action, Detachment, Event, HoldLabels};
 use belay_holds::handover::backoff;
 use belay_holds::ownership::Key;
 use belay_holds::view::hold::{HoldSpec, HoldStatus, hold_name};
-use belay_holds::view::{GroupKind, ObjectRef, ScalerKind};
+use belay_holds::view::{GroupKind, ObjectRef};
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::Patch;
+use kube::api::{DynamicObject, Patch};
 use kube::runtime::events::Reporter;
 use kube::{Api, Client};
 use tokio::sync::mpsc;
@@ -41,8 +41,8 @@ use tokio::time::Instant;
 
 use belay_cache::held_pod;
 use belay_client::call::{
-    ApplyError, FIELD_MANAGER, belay_patch_params, delete_params_for_uid,
-    delete_params_if_unchanged, patch_params_for, result_label, with_timeout,
+    ApplyError, belay_patch_params, delete_params_for_uid, delete_params_if_unchanged,
+    result_label, with_timeout,
 };
 use belay_client::clock::Clock;
 use belay_client::lease::Leadership;
@@ -52,13 +52,12 @@ use belay_client::watch::discovery::{Resources, ServedKind};
 use belay_metrics::Metrics;
 pub use endpoint_removal::{set_pod_ready, try_unready};
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
+use patches::ScalerPatch;
 pub use patches::min_ready_patch;
-use patches::template_patch;
 pub use pods::{
     EvictionResponse, evict, patch_held_pod, patch_pod, request_eviction, try_held_pod,
     update_held_pod,
 };
-use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaler_display_name, scaler_resource, write_surge};
 
 /// The time after startup during which Belay's admission policy can still be that of the previous revision. Helm and
@@ -138,9 +137,18 @@ impl Applier {
     ///
     /// Returns the object versions that the successful writes replaced, even if a later write failed.
     pub async fn perform(&self, sequence: &[Action]) -> (Vec<Superseded>, Result<(), ApplyError>) {
+        self.perform_as(None, sequence).await
+    }
+
+    /// Like [`Self::perform`]. `manager` replaces Belay's field manager in changes to a workload's or an autoscaler's spec.
+    pub async fn perform_as(
+        &self,
+        manager: Option<&str>,
+        sequence: &[Action],
+    ) -> (Vec<Superseded>, Result<(), ApplyError>) {
         let mut superseded = Vec::new();
         for action in sequence {
-            match self.perform_action(action).await {
+            match self.perform_action(action, manager).await {
                 Ok(replaced) => superseded.extend(replaced),
                 Err(error) => return (superseded, Err(error)),
             }
@@ -204,7 +212,7 @@ impl Applier {
         }
     }
 
-    async fn perform_action(&self, action: &Action) -> ActionResult {
+    async fn perform_action(&self, action: &Action, manager: Option<&str>) -> ActionResult {
         match action {
             Action::CreateHold { namespace, spec } => self.create_hold(namespace, spec).await,
             Action::UpdateHold { hold, status } => self.update_hold(hold, status).await,
@@ -213,70 +221,14 @@ impl Applier {
                 self.archive_hold(hold, *completed_at).await
             }
 
-            Action::PatchTemplate {
-                deployment,
-                slot,
-                records,
-                raise_min_ready_from,
-                field_manager,
-            } => {
-                let patch =
-                    template_patch(deployment, slot.as_deref(), records, *raise_min_ready_from);
-                self.patch_template(deployment, patch, field_manager.as_deref())
-                    .await
-            }
-            Action::RestoreMinReady {
-                deployment,
-                seconds,
-                field_manager,
-            } => {
-                let patch = min_ready_patch(deployment, *seconds);
-                let manager = field_manager.as_deref();
-                self.patch_scaler(ScalerKind::Deployment, deployment, &patch, manager)
-                    .await
-            }
+            Action::PatchTemplate { .. }
+            | Action::RestoreMinReady { .. }
+            | Action::Surge { .. }
+            | Action::UpdateSurgeRecord { .. }
+            | Action::Scale { .. }
+            | Action::CopySurge { .. } => self.patch_scaler(action, manager).await,
             Action::DeleteReplicaSet { set } => self.delete_replica_set(set).await,
             Action::WakeReplicaSet { set } => self.wake_replica_set(set).await,
-
-            Action::Surge {
-                scaler_kind,
-                object,
-                number,
-                record,
-                field_manager,
-            } => {
-                let patch = surge_patch(*scaler_kind, object, *number, record.as_ref());
-                self.patch_scaler(*scaler_kind, object, &patch, field_manager.as_deref())
-                    .await
-            }
-            Action::UpdateSurgeRecord {
-                scaler_kind,
-                object,
-                record,
-            } => {
-                let patch = record_patch(*scaler_kind, object, record.as_ref());
-                self.patch_scaler(*scaler_kind, object, &patch, None).await
-            }
-            Action::Scale {
-                kind,
-                deployment,
-                replicas,
-                field_manager,
-            } => {
-                let patch = replicas_patch(deployment, *replicas);
-                let manager = field_manager.as_deref();
-                self.patch_scaler(kind.scaler_kind(), deployment, &patch, manager)
-                    .await
-            }
-            Action::CopySurge {
-                kind,
-                workload,
-                record,
-            } => {
-                let patch = copy_patch(workload, record.as_ref());
-                self.patch_scaler(kind.scaler_kind(), workload, &patch, None)
-                    .await
-            }
 
             Action::PatchPod { pod, changes } => self.patch_pod(pod, changes).await,
             Action::MarkPod {
@@ -334,22 +286,6 @@ impl Applier {
         Ok(None)
     }
 
-    async fn patch_template(
-        &self,
-        deployment: &ObjectRef,
-        patch: serde_json::Value,
-        manager: Option<&str>,
-    ) -> ActionResult {
-        let api: Api<Deployment> = Api::namespaced(self.client.clone(), &deployment.namespace);
-        let params = patch_params_for(manager.unwrap_or(FIELD_MANAGER));
-        let patch = Patch::Merge(patch);
-
-        let object = format!("Deployment {}/{}", deployment.namespace, deployment.name);
-        let write = api.patch_metadata(&deployment.name, &params, &patch);
-        let written = self.write("Deployment", object, write).await?;
-        Ok(Superseded::from_write(deployment, &written.metadata))
-    }
-
     async fn delete_replica_set(&self, set: &ObjectRef) -> ActionResult {
         let api = ServedKind::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
         let params = delete_params_if_unchanged(set);
@@ -368,33 +304,25 @@ impl Applier {
     }
 
     /// Applies a merge patch to a workload or an autoscaler.
-    async fn patch_scaler(
-        &self,
-        scaler_kind: ScalerKind,
-        object: &ObjectRef,
-        patch: &serde_json::Value,
-        manager: Option<&str>,
-    ) -> ActionResult {
-        let display_name = scaler_display_name(scaler_kind, object);
-        let resource = self.served_scaler(scaler_kind, &display_name)?;
-        let api = resource.api(&self.client, &object.namespace);
+    async fn patch_scaler(&self, action: &Action, manager: Option<&str>) -> ActionResult {
+        let patch = ScalerPatch::of(action)?;
+        let api = self.scaler_api(&patch)?;
 
-        let write = surges::patch(&api, object, patch, manager);
-        let written = self.write(scaler_kind.kind(), display_name, write).await?;
-        Ok(Superseded::from_write(object, &written))
+        let write = patch.send(&api, manager, false);
+        let written = self
+            .write(patch.kind.kind(), patch.display_name(), write)
+            .await?;
+        Ok(Superseded::from_write(patch.object, &written))
     }
 
-    fn served_scaler(
-        &self,
-        scaler_kind: ScalerKind,
-        display_name: &str,
-    ) -> Result<ServedKind, ApplyError> {
-        scaler_resource(scaler_kind, &self.resources)
-            .filter(ServedKind::is_namespaced)
-            .ok_or_else(|| ApplyError::Refused {
-                object: display_name.to_owned(),
-                message: "the API server no longer serves this kind".to_owned(),
-            })
+    fn scaler_api(&self, patch: &ScalerPatch<'_>) -> Result<Api<DynamicObject>, ApplyError> {
+        let resource =
+            scaler_resource(patch.kind, &self.resources).filter(ServedKind::is_namespaced);
+        let resource = resource.ok_or_else(|| ApplyError::Refused {
+            object: patch.display_name(),
+            message: "the API server no longer serves this kind".to_owned(),
+        })?;
+        Ok(resource.api(&self.client, &patch.object.namespace))
     }
 
     async fn patch_pod(

@@ -13,7 +13,7 @@ use kube::api::{DynamicObject, Patch};
 use serde_json::json;
 
 use belay_cache::project;
-use belay_client::call::{FIELD_MANAGER, patch_params_for};
+use belay_client::call::belay_patch_params;
 use belay_client::watch::discovery::{Resources, ServedKind};
 
 /// Returns the API resource for a scaler kind, or `None` if the API server does not serve it.
@@ -47,19 +47,8 @@ pub async fn write_surge(
     record: Option<&surge::SurgeRecord>,
 ) -> kube::Result<ObjectMeta> {
     let changes = surge_patch(scaler_kind, object, replicas, record);
-    patch(api, object, &changes, None).await
-}
-
-/// Applies a merge patch to a scaler. Returns the updated metadata.
-pub(super) async fn patch(
-    api: &Api<DynamicObject>,
-    object: &ObjectRef,
-    changes: &serde_json::Value,
-    manager: Option<&str>,
-) -> kube::Result<ObjectMeta> {
-    let params = patch_params_for(manager.unwrap_or(FIELD_MANAGER));
     let written = api
-        .patch_metadata(&object.name, &params, &Patch::Merge(changes))
+        .patch_metadata(&object.name, &belay_patch_params(), &Patch::Merge(changes))
         .await?;
     Ok(written.metadata)
 }
@@ -101,12 +90,6 @@ pub(super) fn copy_patch(
     patch["metadata"]["labels"] =
         json!({ SURGE_LABEL: record.map(|record| RaisedField::Minimum.label(record)) });
     patch
-}
-
-/// Builds a merge patch that lowers a workload's replicas along with its autoscaler's minimum, and removes the copy of
-/// the surge record, which is then stale.
-pub(super) fn replicas_patch(workload: &ObjectRef, replicas: i32) -> serde_json::Value {
-    surge_patch(ScalerKind::Deployment, workload, Some(replicas), None)
 }
 
 /// Builds a merge patch that contains only the UID and resourceVersion preconditions.

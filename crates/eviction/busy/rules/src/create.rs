@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use super::hints::{self, HintState};
 use super::rule::{Rule, State};
 use super::state::{StateInputs, StateReason, evaluate_state};
-use super::time::whole_seconds;
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, Record, Removals};
+use belay_holds::time::whole_seconds;
 
 /// Returns the labels and annotations to add to a new pod, including the ownership record.
 ///

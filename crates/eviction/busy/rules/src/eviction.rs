@@ -30,17 +30,15 @@ use super::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
 use super::objects::OwnerLookup;
 use super::rule::{OnBusy, OnIdle, OnUnknown, Rule, State};
 use super::state::{StateInputs, StateReason, Verdict, evaluate_state, is_exempt};
-use super::time::saturating_add;
-use belay_holds::answer::{Allowed, Answer, Held, format_time};
+use belay_holds::answer::{Allowed, Answer, Held};
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
 use belay_holds::eviction::busy::{Decision, PassReason, ReplicaMemory, Step};
 use belay_holds::evictors::Evictor;
-use belay_holds::hold::{Request, Rules, UNRECORDED_GRACE};
+use belay_holds::hold::{Request, Rules};
 use belay_holds::node_removal::client_deadline;
 use belay_holds::policy::evictor_matches;
-use belay_holds::view::hold::{
-    HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline,
-};
+use belay_holds::time::{COMPONENT_WAIT, later};
+use belay_holds::view::hold::{HoldReason, HoldSpec, HoldView, Phase, WorkloadRef, deadline};
 use belay_holds::view::{GroupKind, PodPhase};
 use belay_holds::{evictors, node_removal};
 use belay_kube_rules::Moment;
@@ -97,11 +95,9 @@ pub fn decide(
     now: Moment,
 ) -> Step {
     match decide_for_pod(request, rules, facts, memory, now) {
-        Step::Decided(decision) if request.dry_run => Step::decided(Decision {
-            memory: None,
-            record: None,
-            ..*decision
-        }),
+        Step::Decided(decision) if request.dry_run => {
+            Step::decided(Decision::unstored(decision.answer))
+        }
         step => step,
     }
 }
@@ -115,22 +111,22 @@ fn decide_for_pod(
 ) -> Step {
     let pod = facts.state_inputs.pod;
     if request.uid.is_some_and(|uid| uid != &*pod.uid) {
-        return Step::allow(Allowed::UidMismatch);
+        return Step::decided(Decision::allow(Allowed::UidMismatch));
     }
     if pod.terminating {
-        return Step::allow(Allowed::Terminating);
+        return Step::decided(Decision::allow(Allowed::Terminating));
     }
     if pod.is_finished() {
-        return Step::allow(Allowed::Finished);
+        return Step::decided(Decision::allow(Allowed::Finished));
     }
     if let Some(decision) = recreated::decide(request, facts, memory, now) {
         return Step::decided(decision);
     }
     if pod.node.is_none() {
-        return Step::allow(Allowed::Pending);
+        return Step::decided(Decision::allow(Allowed::Pending));
     }
     if evictor_matches(&rules.ignore_evictors, request.evictor) {
-        return Step::allow(Allowed::IgnoredEvictor);
+        return Step::decided(Decision::allow(Allowed::IgnoredEvictor));
     }
 
     let verdict = evaluate_or_assume_busy(facts, now.wall);
@@ -177,7 +173,7 @@ fn is_owner_terminating(inputs: &StateInputs<'_>) -> bool {
 /// Returns whether a `Retire` hold has been pending for [`RETIRE_PICKUP_TIMEOUT`].
 fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
     hold.status.phase == Phase::Pending
-        && now >= saturating_add(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
+        && now >= later(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
 }
 
 /// One eviction request for a pod whose state has been evaluated.
@@ -279,8 +275,13 @@ impl EvictionCheck<'_> {
     /// EvictionHold for this reason.
     fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
         let memory = self.updated_memory(reason);
+        let released = ReplicaMemory {
+            released: true,
+            ..memory
+        };
+        let release = |reason| Step::decided(Decision::allow(reason).remembering(released));
         if memory.released || recorded.is_some_and(|hold| hold.status.phase.is_released()) {
-            return Step::release(Allowed::Released, memory);
+            return release(Allowed::Released);
         }
 
         let first_request = memory.first_request;
@@ -291,13 +292,13 @@ impl EvictionCheck<'_> {
         let until = self.earliest_deadline(&memory, recorded, requested_at);
         let held_for = self.now.uptime.saturating_sub(first_request.uptime);
         if self.now.wall >= until || held_for >= self.max_busy() {
-            return Step::release(Allowed::DeadlinePassed, memory);
+            return release(Allowed::DeadlinePassed);
         }
 
         // The busy-since annotation on the pod bounds this job's hold as durably as an EvictionHold would.
         let has_stored_deadline = recorded.is_some() || memory.job_started.is_some();
-        if !has_stored_deadline && held_for >= UNRECORDED_GRACE {
-            return Step::release(Allowed::NotRecorded, memory);
+        if !has_stored_deadline && held_for >= COMPONENT_WAIT.unsigned_abs() {
+            return release(Allowed::NotRecorded);
         }
 
         let record = recorded
@@ -327,7 +328,7 @@ impl EvictionCheck<'_> {
         let of_hold = recorded.map(|hold| hold.spec.deadline);
         let of_job = memory
             .job_started
-            .map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
+            .map(|since| later(since, self.facts.rule.spec.max_busy));
         let of_node = self.facts.node.deadline();
         let of_client = client_deadline(
             self.request.evictor,
@@ -390,9 +391,7 @@ impl EvictionCheck<'_> {
             (Some(_), Some(_)) if is_same_drain => true,
             // The controller has now written busy-since, presumably for the job of the first request. A time after this
             // limit is treated as another job's, as after an abandoned drain or a long startup.
-            (None, Some(since)) => {
-                since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN)
-            }
+            (None, Some(since)) => since <= later(memory.first_request.wall, HINTS_WRITTEN_WITHIN),
             (previous, current) => previous == current,
         }
     }
@@ -403,15 +402,15 @@ impl EvictionCheck<'_> {
             victim_name: pod.name.to_string(),
             victim_uid: pod.uid.to_string(),
             victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
-            victim_hash: String::new(),
+
             reason,
             workload: self.workload_ref(),
             evictor: self.request.evictor.to_owned(),
             tainted_by: self.facts.tainted_by,
-            trigger: HoldTrigger::Eviction,
-            grace_period_seconds: None,
+
             requested_at,
             deadline: until,
+            ..HoldSpec::default()
         }
     }
 
@@ -442,24 +441,11 @@ impl EvictionCheck<'_> {
         let (reason, awaited) = self.reason_and_description(hold_reason);
 
         let client = evictors::identify(self.request.evictor, self.facts.tainted_by);
-        let timeout_note = evictor_timeout_warning(client, until.duration_since(now))
-            .map(|warning| format!("; note: {warning}"))
-            .unwrap_or_default();
-        let message = format!(
-            "belay: holding {name}: {awaited}; released by {} at the latest{timeout_note}",
-            format_time(until, now)
-        );
-
-        Held {
-            victim: name.to_string(),
-            reason,
-            awaited,
-            message,
-            deadline: until,
-            retry_after_seconds: None,
-            is_write_rejected: false,
-            template: None,
+        let mut held = Held::new(name, reason, awaited, until, now);
+        if let Some(warning) = evictor_timeout_warning(client, until.duration_since(now)) {
+            held.message = format!("{}; note: {warning}", held.message);
         }
+        held
     }
 
     /// Returns the denial's published reason, and a description of what the hold waits for.

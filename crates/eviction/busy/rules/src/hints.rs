@@ -16,8 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::objects::BusyPod;
 use super::rule::{AutoscalerHint, HintSwitches};
-use super::time::saturating_add;
 use belay_holds::ownership::{Holder, Key, Record, holder};
+use belay_holds::time::later;
 use belay_holds::view::cost::{HELD_POD_COST, parse_cost};
 use belay_kube_rules::annotations::{DELETION_COST, PREFER_NO_EVICTION};
 use belay_kube_rules::labels::{BUSY_LABEL, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
@@ -119,13 +119,13 @@ pub(super) fn recorded_busy_since(pod: &BusyPod) -> Option<Timestamp> {
     }
 
     let since: Timestamp = record.written(&key)?.parse().ok()?;
-    (saturating_add(since, MAX_CLOCK_SKEW) >= pod.created).then_some(since)
+    (later(since, MAX_CLOCK_SKEW) >= pod.created).then_some(since)
 }
 
 /// Returns [`recorded_busy_since`] unless it is in the future, in which case another client wrote both the annotation
 /// and the record. The webhook must not use this check: if its clock were set back, it would hold the pod again.
 pub(super) fn valid_busy_since(pod: &BusyPod, now: Timestamp) -> Option<Timestamp> {
-    recorded_busy_since(pod).filter(|since| *since <= saturating_add(now, MAX_CLOCK_SKEW))
+    recorded_busy_since(pod).filter(|since| *since <= later(now, MAX_CLOCK_SKEW))
 }
 
 /// The state that a pod's hints report to other systems.
@@ -202,7 +202,7 @@ fn safe_to_evict(
         (_, HintState::Free | HintState::Overdue(_)) => (Some("true"), None),
         (AutoscalerHint::SafeToEvict, HintState::Busy(_)) => (Some("false"), None),
         (AutoscalerHint::OnCompletion, HintState::Busy(since)) => {
-            let switch_at = saturating_add(since, ON_COMPLETION_AFTER);
+            let switch_at = later(since, ON_COMPLETION_AFTER);
             if now < switch_at {
                 (Some("false"), Some(switch_at))
             } else {

@@ -29,7 +29,6 @@ mod state;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
-mod time;
 
 pub use expression::Related;
 pub use fields::Fields;

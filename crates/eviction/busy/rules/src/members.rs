@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::fields::Fields;
 use super::objects::Owner;
-use super::time::saturating_add;
+use belay_holds::time::later;
 
 /// The StatefulSet's field whose last write shows since when a member has been missing.
 pub(super) const POD_COUNT_FIELD: &str = "status.replicas";
@@ -188,16 +188,15 @@ pub(super) fn check(
     let mut first_stuck = None;
     for (&ordinal, &Member { condition, since }) in members.range(set.desired_ordinals()) {
         let is_available = condition == Condition::Ready
-            && (min_ready_seconds == 0 || now >= saturating_add(since, min_ready));
+            && (min_ready_seconds == 0 || now >= later(since, min_ready));
         if Some(ordinal) == own_ordinal || is_available {
             continue;
         }
 
         if condition != Condition::NeedsSameNode {
-            let overdue_at = saturating_add(since, max_busy);
+            let overdue_at = later(since, max_busy);
             if now < overdue_at {
-                let until =
-                    saturating_add(since, condition.longest_wait(min_ready_seconds, max_busy));
+                let until = later(since, condition.longest_wait(min_ready_seconds, max_busy));
                 return Some(MemberWait::For(unavailable(
                     ordinal,
                     condition,
@@ -222,9 +221,7 @@ pub(super) fn check(
     if let Some(ordinal) = first_missing {
         // A missing pod has no timestamp, but a status that counts the current pods was written after its deletion.
         let until = match owner.written.get(POD_COUNT_FIELD) {
-            Some(&counted_at) if set.has_counted(members) => {
-                Some(saturating_add(counted_at, max_busy))
-            }
+            Some(&counted_at) if set.has_counted(members) => Some(later(counted_at, max_busy)),
             _ => None,
         };
         let missing = unavailable(ordinal, Condition::Missing, until);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
-use super::time::saturating_add;
 use belay_holds::ownership::Key;
+use belay_holds::time::later;
 use belay_holds::view::{GroupKind, PodPhase};
 
 /// A pod that a rule selects.
@@ -80,7 +80,7 @@ impl Waiting {
         } else {
             SLOW_START_LIMIT
         };
-        saturating_add(self.since, limit)
+        later(self.since, limit)
     }
 
     /// Returns the kubelet's reason, for messages.

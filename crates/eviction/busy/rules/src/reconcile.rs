@@ -24,10 +24,10 @@ pub use super::node_drain::NodeDrain;
 use super::objects::{BusyPod, OwnerLookup};
 use super::rule::{OnBusy, Rule, State};
 use super::state::{StateInputs, Verdict, evaluate_state};
-use super::time::{earliest, saturating_add, whole_seconds};
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record, Removals};
+use belay_holds::time::{earlier, later, whole_seconds};
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::HoldView;
 use belay_kube_rules::annotations::DELETION_COST;
@@ -142,7 +142,7 @@ pub struct Plan {
 
 impl Plan {
     fn wake(&mut self, at: Option<Timestamp>) {
-        self.wake_at = earliest(self.wake_at, at);
+        self.wake_at = earlier(self.wake_at, at);
     }
 }
 
@@ -271,7 +271,7 @@ fn reconcile_hints(
         && !spec.hints.deletion_cost
         && let Some(recorded_since) = recorded_since
     {
-        let next_update_at = saturating_add(recorded_since, spec.max_busy / UPDATES_PER_MAX_BUSY);
+        let next_update_at = later(recorded_since, spec.max_busy / UPDATES_PER_MAX_BUSY);
         if now < next_update_at {
             plan.wake(Some(next_update_at));
             hint_state = HintState::Busy(recorded_since);
@@ -304,14 +304,14 @@ fn debounced_hint_state(
         // Debounce, because the pod may be between two jobs or its status may be flapping.
         (State::Idle | State::Starting, Some(since)) => {
             let idle_since = observed.idle_since.unwrap_or(now);
-            let until = saturating_add(idle_since, rule.spec.idle_debounce);
+            let until = later(idle_since, rule.spec.idle_debounce);
             if now >= until {
                 return HintState::Free;
             }
             plan.wake(Some(until));
 
             // The current idle period does not count toward `maxBusy`.
-            if idle_since < saturating_add(since, rule.spec.max_busy) {
+            if idle_since < later(since, rule.spec.max_busy) {
                 HintState::Busy(since)
             } else {
                 HintState::Overdue(since)
@@ -380,7 +380,7 @@ fn conflict_event(pod: &BusyPod, key: &Key) -> Action {
     );
     Action::Event(Event {
         related: Some(Reference::pod_metadata_key(&pod.name, &pod.uid, key)),
-        ..warning_event(pod, "HintConflict", "Yield", note)
+        ..pod_event(pod, "HintConflict", "Yield", note).warning()
     })
 }
 
@@ -389,12 +389,7 @@ fn overdue_event(input: &Input<'_>, observed: &ObservedPod<'_>) -> Action {
     let pod = observed.pod;
     if input.node.is_due(input.now) {
         let note = "Pod is no longer protected: its node is about to terminate, and the pod needs the remaining time to stop.";
-        return Action::Event(warning_event(
-            pod,
-            "NodeTerminating",
-            "Release",
-            note.to_owned(),
-        ));
+        return Action::Event(pod_event(pod, "NodeTerminating", "Release", note.into()).warning());
     }
 
     let spec = &observed.rule.spec;
@@ -408,7 +403,7 @@ fn overdue_event(input: &Input<'_>, observed: &ObservedPod<'_>) -> Action {
          whether the job is stuck, or increase maxBusy.",
         spec.max_busy, spec.name
     );
-    Action::Event(warning_event(pod, "BusyTooLong", "Release", note))
+    Action::Event(pod_event(pod, "BusyTooLong", "Release", note).warning())
 }
 
 fn pod_ref(pod: &BusyPod) -> ObjectRef {
@@ -421,7 +416,7 @@ fn pod_ref(pod: &BusyPod) -> ObjectRef {
 }
 
 fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestamp) -> HintState {
-    let until = saturating_add(since, rule.spec.max_busy);
+    let until = later(since, rule.spec.max_busy);
     if now >= until {
         return HintState::Overdue(since);
     }
@@ -429,23 +424,9 @@ fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestam
     HintState::Busy(since)
 }
 
-fn normal_event(pod: &BusyPod, reason: &'static str, action: &'static str, note: String) -> Event {
-    Event {
-        namespace: pod.namespace.to_string(),
-        regarding: Reference::pod(&pod.name, &pod.uid),
-        related: None,
-        warning: false,
-        reason,
-        action,
-        note,
-    }
-}
-
-fn warning_event(pod: &BusyPod, reason: &'static str, action: &'static str, note: String) -> Event {
-    Event {
-        warning: true,
-        ..normal_event(pod, reason, action, note)
-    }
+fn pod_event(pod: &BusyPod, reason: &'static str, action: &'static str, note: String) -> Event {
+    let regarding = Reference::pod(&pod.name, &pod.uid);
+    Event::new(&pod.namespace, regarding, reason, action, note)
 }
 
 /// Returns the patch that removes the busy hints that Belay owns, or `None` if nothing changes. It is meant for a pod

@@ -7,7 +7,7 @@ use super::expression::{EvaluationError, Inputs, Related, SharedInputs};
 use super::members::{self, MemberWait, Members, Unavailable};
 use super::objects::{BusyPod, Owner, OwnerLookup};
 use super::rule::{OnUnknown, Rule, State, WaitFor};
-use super::time::{earliest, saturating_add};
+use belay_holds::time::{earlier, later};
 
 /// The objects that determine a pod's state.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ pub fn evaluate_state(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestam
     let until = waiting.busy_until();
     if now < until {
         return Verdict {
-            changes_at: earliest(verdict.changes_at, Some(until)),
+            changes_at: earlier(verdict.changes_at, Some(until)),
             ..verdict
         };
     }
@@ -151,16 +151,16 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
     };
 
     let reevaluate_at =
-        (rule.reads_time() || reads_related).then(|| saturating_add(now, REEVALUATE_INTERVAL));
+        (rule.reads_time() || reads_related).then(|| later(now, REEVALUATE_INTERVAL));
     Verdict {
-        changes_at: earliest(verdict.changes_at, reevaluate_at),
+        changes_at: earlier(verdict.changes_at, reevaluate_at),
         ..verdict
     }
 }
 
 /// Returns the state of a pod whose owner was not found.
 fn without_owner(rule: &Rule, pod: &BusyPod, now: Timestamp) -> Verdict {
-    let grace_ends_at = saturating_add(pod.created, OWNER_WATCH_GRACE);
+    let grace_ends_at = later(pod.created, OWNER_WATCH_GRACE);
     if now < grace_ends_at && !rule.spec.wait_for.is_recovery() {
         Verdict {
             state: State::Starting,
@@ -262,7 +262,7 @@ fn unknown(rule: &Rule, reason: StateReason) -> Verdict {
 /// starting forever.
 fn idle_or_starting(rule: &Rule, pod: &BusyPod, reason: StateReason, now: Timestamp) -> Verdict {
     let grace_starts_at = pod.ready_since.unwrap_or(pod.created);
-    let until = saturating_add(grace_starts_at, rule.spec.startup_grace);
+    let until = later(grace_starts_at, rule.spec.startup_grace);
     if now < until {
         return Verdict {
             state: State::Starting,

@@ -5,7 +5,8 @@ fn at(second: i64) -> Timestamp {
 }
 
 fn read(status: &EvictionHoldStatus) -> (Option<Timestamp>, Option<Timestamp>) {
-    (write_rejected_at(status), node_removal_canceled_at(status))
+    let read = to_status(status);
+    (read.write_rejected_at, read.node_removal_canceled_at)
 }
 
 #[test]

@@ -32,25 +32,22 @@ impl State {
             at: Clock::wall(),
             is_eviction: pod.shutdown.is_evicted,
             is_node_drained: self.is_node_drained(pod),
-            node_removal: self.node_removal(before),
+            node_removal: self.node_removal(before).cloned(),
             had_schedulable_node: self.nodes.may_run_another(&[pod]),
         })
     }
 
-    fn node_removal(&self, pod: &PodView) -> Option<NodeRemoval> {
-        self.node_removals.get(pod.node.as_ref()?).cloned()
+    fn node_removal(&self, pod: &PodView) -> Option<&NodeRemoval> {
+        self.node_removals.get(pod.node.as_ref()?)
     }
 
     pub(super) fn node_deadline(&self, pod: &PodView) -> Option<Timestamp> {
-        let removal = self.node_removals.get(pod.node.as_ref()?)?;
+        let removal = self.node_removal(pod)?;
         removal.until_for(Some(pod.shutdown.grace_seconds.into()), pod.shutdown.group)
     }
 
     fn is_node_drained(&self, pod: &PodView) -> bool {
-        pod.node
-            .as_ref()
-            .and_then(|node| self.node_removals.get(node))
-            .is_some_and(|removal| !removal.soft)
+        self.node_removal(pod).is_some_and(|removal| !removal.soft)
     }
 }
 
@@ -69,7 +66,10 @@ impl Index {
         // The node watch may have lagged behind the pod watch when the removal was recorded.
         let removal = PodRemoval {
             is_node_drained: removal.is_node_drained || state.is_node_drained(pod),
-            node_removal: state.node_removal(pod).or(removal.node_removal.clone()),
+            node_removal: state
+                .node_removal(pod)
+                .or(removal.node_removal.as_ref())
+                .cloned(),
             ..removal.clone()
         };
 

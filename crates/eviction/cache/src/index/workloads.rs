@@ -223,7 +223,7 @@ impl State {
     ) -> Option<(Workload<'_>, Protection)> {
         let deployment = self.deployment_of(pod)?;
         let protection = self.protection(deployment, default)?;
-        Some((self.workload(deployment), protection))
+        Some((self.protected_by(deployment, Some(&protection)), protection))
     }
 
     fn selected<'a>(
@@ -378,6 +378,18 @@ impl State {
         }
     }
 
+    /// Like [`Self::workload`], for a decision about its holds.
+    fn protected_by<'a>(
+        &'a self,
+        deployment: &'a DeploymentView,
+        protection: Option<&Protection>,
+    ) -> Workload<'a> {
+        Workload {
+            consent: Consent::of(protection),
+            ..self.workload(deployment)
+        }
+    }
+
     /// Returns whether node removal can start a handover: one of the Deployment's pods is on a node with a deadline. With
     /// `trigger: OnDoom`, any node that is being removed or may be removed soon is enough.
     fn node_removal_can_start_handover(
@@ -510,7 +522,7 @@ impl Index {
         }
 
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
-        let workload = deployment.map(|deployment| state.workload(deployment));
+        let workload = deployment.map(|it| state.protected_by(it, protection.as_ref()));
         Some(query(workload.as_ref(), protection.as_ref(), holds))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_holds::handover::plan::{Outlook, OutlookQuery};
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_kube_rules::eviction::{BudgetCheck, Controller, PodState, Readiness};
 use belay_kube_rules::pod_disruption_budget::BudgetStatus;
 use jiff::{SignedDuration, Timestamp};

@@ -6,7 +6,7 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_objects::{ExpectedNode, TemplateSpec};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;

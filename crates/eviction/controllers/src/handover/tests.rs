@@ -168,7 +168,6 @@ async fn rejected_change_is_retried_every_15_seconds_however_often_the_workload_
         object,
         number: Some(4),
         record,
-        field_manager: None,
     };
     let plan = Plan {
         sequences: vec![vec![surge]],
@@ -220,9 +219,9 @@ async fn workload_is_skipped_until_cache_reflects_restore() {
         object,
         number: Some(3),
         record: None,
-        field_manager: Some("flux".into()),
     };
     let plan = Plan {
+        field_manager: Some("flux".into()),
         sequences: vec![vec![restore]],
         ..Plan::default()
     };

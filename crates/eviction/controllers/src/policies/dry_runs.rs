@@ -61,7 +61,7 @@ impl DryRuns {
                 tokio::task::yield_now().await;
                 continue;
             };
-            let attempt = try_in_order(shared, &writes).await;
+            let attempt = try_in_order(shared, &subject, &writes).await;
             self.record(&key, &subject, attempt, true);
 
             // This also reevaluates how long the workload's pods have been unready, which causes no watch event.
@@ -130,10 +130,11 @@ fn writes_to_try(
 }
 
 /// Tries the writes as dry runs, until the API server accepts one or an error other than a rejection occurs.
-async fn try_in_order(shared: &Shared, writes: &[(Mode, Action)]) -> Attempt {
+async fn try_in_order(shared: &Shared, subject: &Subject, writes: &[(Mode, Action)]) -> Attempt {
+    let manager = subject.protection.settings.field_manager.as_deref();
     let mut rejections = Vec::new();
     for (mode, action) in writes {
-        match shared.applier.dry_run(action).await {
+        match shared.applier.dry_run(manager, action).await {
             Ok(()) => return Attempt::Finished(Writes::from_attempts(&rejections, Some(*mode))),
             Err(ApplyError::Forbidden { message, .. } | ApplyError::Refused { message, .. }) => {
                 rejections.push((*mode, message.chars().take(MAX_MESSAGE_CHARS).collect()));

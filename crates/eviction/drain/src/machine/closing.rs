@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_messages::wording::list_at_most;
 use jiff::SignedDuration;
 

@@ -7,7 +7,7 @@ mod turn;
 use std::collections::BTreeMap;
 
 use belay_forecast::Progress;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use jiff::{SignedDuration, Timestamp};
 
 use self::staleness::{Budgets, has_cause_changed, has_progressed};

@@ -8,8 +8,9 @@ use belay_holds::handover::dry_run::first_write;
 use belay_holds::handover::plan::{Plan, Trial, TrialQuery, TrialResult};
 use belay_holds::handover::{Workload, drain_command};
 use belay_holds::policy::Mode;
+use belay_holds::time::STALL_WAIT;
+use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::HoldView;
-use belay_holds::view::{ObjectRef, STALL_WAIT};
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

@@ -1,7 +1,7 @@
 //! Notices an outage that lasts much longer than its forecast. The run then causes no other.
 
 use belay_forecast::{WorkloadId, duration};
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use jiff::SignedDuration;
 
 use super::context::Context;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use belay_forecast::WorkloadId;
 use belay_holds::order::application::Peer;
-use belay_holds::view::{PodView, STALL_WAIT};
+use belay_holds::time::STALL_WAIT;
+use belay_holds::view::PodView;
 
 use super::context::Context;
 use super::recheck::NodePlan;

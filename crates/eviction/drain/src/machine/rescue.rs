@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use belay_forecast::WorkloadId;
-use belay_holds::view::MAX_PENDING;
+use belay_holds::time::LONGEST_STARTUP;
 use belay_scheduler_input::node_fit::TargetQuery;
 use jiff::{SignedDuration, Timestamp};
 
@@ -154,7 +154,7 @@ fn is_progressing(cx: &mut Context<'_>, pod: &Pod) -> Flow<bool> {
         Activity::Working => true,
         // The attachment of a volume can take minutes.
         Activity::Waiting => {
-            !pod.claims.is_empty() && pod.time_on_node(cx.server_time()) < MAX_PENDING
+            !pod.claims.is_empty() && pod.time_on_node(cx.server_time()) < LONGEST_STARTUP
         }
         Activity::Failed(_) => false,
     })
@@ -167,7 +167,7 @@ impl Rescue {
         }
 
         let elapsed = cx.elapsed(self.since);
-        let has_expired = elapsed >= MAX_PENDING || cx.timeout.is_exceeded(elapsed);
+        let has_expired = elapsed >= LONGEST_STARTUP || cx.timeout.is_exceeded(elapsed);
         let is_back = cx.observed.cache.ready_pods(&self.pod.workload) > 0;
         if is_back || has_expired || cx.observed.signal.is_some() {
             self.stage = Stage::Ended;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use belay_forecast::{ActiveHold, Facts, PodFacts, duration};
-use belay_holds::handover::wait::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_kube_rules::duration::saturating_seconds;
 use belay_messages::wording::counted;
 use belay_messages::{Warning, WarningReason};

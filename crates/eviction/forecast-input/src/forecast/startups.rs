@@ -1,7 +1,7 @@
 //! Determines how long each pod took to become ready, and which pods are still starting.
 
 use belay_forecast::{Facts, PodFacts};
-use belay_holds::view::MAX_PENDING;
+use belay_holds::time::LONGEST_STARTUP;
 use belay_objects::Pod;
 use jiff::Timestamp;
 
@@ -35,7 +35,7 @@ impl Startups {
     /// Sets [`PodFacts::is_starting`] and [`PodFacts::is_warming_up`].
     pub(super) fn apply(self, now: Timestamp, facts: &mut Facts) {
         for (index, since) in self.unready_since {
-            if now.duration_since(since) <= MAX_PENDING {
+            if now.duration_since(since) <= LONGEST_STARTUP {
                 let pod = &mut facts.pods[index.0];
                 pod.is_starting = pod.is_pending;
                 pod.is_warming_up = !pod.is_pending;

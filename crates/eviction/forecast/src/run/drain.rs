@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_holds::evictors::Cordons;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_kube_rules::eviction::BudgetCheck;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 

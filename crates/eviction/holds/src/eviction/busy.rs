@@ -5,8 +5,7 @@ use std::time::Duration;
 use belay_kube_rules::Moment;
 use jiff::Timestamp;
 
-use crate::answer::{Allowed, Answer};
-use crate::view::hold::{HoldReason, HoldSpec};
+use crate::view::hold::HoldReason;
 
 /// A webhook replica's in-memory state for a busy pod that it held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,27 +49,6 @@ impl Step {
     pub fn decided(decision: Decision) -> Self {
         Self::Decided(Box::new(decision))
     }
-
-    /// Allows the eviction of a pod that was not held, and stores nothing.
-    pub fn allow(reason: Allowed) -> Self {
-        Self::decided(Decision {
-            answer: Answer::Allow(reason),
-            memory: None,
-            record: None,
-        })
-    }
-
-    /// Allows the eviction of a held pod, and remembers the release.
-    pub fn release(reason: Allowed, memory: ReplicaMemory) -> Self {
-        Self::decided(Decision {
-            answer: Answer::Allow(reason),
-            memory: Some(ReplicaMemory {
-                released: true,
-                ..memory
-            }),
-            record: None,
-        })
-    }
 }
 
 /// The reason why a rule does not block an eviction.
@@ -86,24 +64,4 @@ pub enum PassReason {
     NotHeld,
 }
 
-/// The response to an eviction request, and the state to store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
-    pub answer: Answer,
-    /// The replica's new memory for this pod, or `None` if it is unchanged.
-    pub memory: Option<ReplicaMemory>,
-    /// The EvictionHold to create, if none was observed.
-    pub record: Option<HoldSpec>,
-}
-
-impl Decision {
-    /// Returns how the pod's hold was released, or `None` if the response is not a release.
-    pub fn release(&self) -> Option<&Allowed> {
-        match &self.answer {
-            Answer::Allow(
-                allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded),
-            ) => Some(allowed),
-            _ => None,
-        }
-    }
-}
+pub type Decision = crate::answer::Decision<ReplicaMemory>;

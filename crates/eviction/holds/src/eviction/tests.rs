@@ -12,7 +12,7 @@ fn held(reason: &'static str) -> Held {
         message,
         deadline: Timestamp::MAX,
         retry_after_seconds: None,
-        is_write_rejected: false,
+
         template: None,
     }
 }

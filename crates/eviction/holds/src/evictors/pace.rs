@@ -9,18 +9,10 @@ use std::time::Duration;
 
 use super::recognize::recognize;
 use super::table::KURED;
-
-/// Matches kubectl's retry interval.
-const RETRY_AFTER_SECONDS: i32 = 5;
-
-/// A shorter interval is treated as no delay. client-go's rate limit allows two or three requests per second.
-const RAPID_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, TICK};
 
 /// More consecutive rapid retries than exponential backoff produces. Karpenter's backoff doubles from 100 ms.
 const RAPID_RETRY_THRESHOLD: u8 = 10;
-
-/// The count resets after this long without a request, which is well above [`RETRY_AFTER_SECONDS`].
-const RESET_AFTER: Duration = Duration::from_secs(30);
 
 /// The retry rate of one eviction client for one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,9 +33,10 @@ impl Pace {
 
     fn rapid_retries_at(self, now: Duration) -> u8 {
         let interval = now.saturating_sub(self.last);
-        if interval < RAPID_RETRY_INTERVAL {
+        // Without a delay, client-go's rate limit allows two or three requests per second.
+        if interval < TICK.unsigned_abs() {
             self.rapid_retries.saturating_add(1)
-        } else if interval < RESET_AFTER && self.is_rapid() {
+        } else if interval < COMPONENT_WAIT.unsigned_abs() && self.is_rapid() {
             // The client may be waiting only because of `retryAfterSeconds`, so it must keep receiving it.
             self.rapid_retries
         } else {
@@ -58,7 +51,7 @@ impl Pace {
     /// Returns the `retryAfterSeconds` to include in a denial for this user.
     pub fn retry_after_seconds(self, user: &str) -> Option<i32> {
         let needs_delay = self.is_rapid() || recognize(user) == Some(&KURED);
-        needs_delay.then_some(RETRY_AFTER_SECONDS)
+        needs_delay.then_some(CLIENT_RETRY.as_secs() as i32)
     }
 }
 

@@ -20,8 +20,9 @@
 
 use jiff::Timestamp;
 
-use super::situation::{self, Replacement, Situation, Workload};
+use super::situation::{self, Replacement, Workload};
 use crate::node_removal;
+use crate::policy::Unsupported;
 use crate::view::{PodPhase, PodView, Strategy};
 
 /// What a hold is waiting for.
@@ -54,6 +55,13 @@ pub enum Awaited<'a> {
     Turn,
     /// The pod is replaced, and proxies are about to stop sending requests to it.
     EndpointRemoval,
+}
+
+/// What a denial and a hold's status report.
+pub(crate) struct Report {
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+    pub(crate) is_write_rejected: bool,
 }
 
 /// Checks that no rollout is in progress: all pods, including this one, must belong to the newest revision. Pod
@@ -106,32 +114,22 @@ fn is_starting_normally(pod: &PodView) -> bool {
 }
 
 impl<'a> Awaited<'a> {
-    /// Returns what the hold of a Restart handover is waiting for.
-    pub(super) fn for_restart(
-        workload: &Workload<'_>,
-        victim: &PodView,
-        situation: Situation<'a>,
-    ) -> Self {
-        // The webhook does not authenticate its callers by default, so a request alone must not cause an outage.
-        let stops_pod = workload.deployment.strategy == Strategy::Recreate;
-        match situation {
-            Situation::Served { .. } => Self::Turn,
-            Situation::Unobserved => Self::Unobserved,
-            Situation::Rolling(replacement) => Self::Rolling(replacement),
-            Situation::Settling => Self::Rollout,
-            Situation::Steady if stops_pod && !workload.has_removal_signal(victim) => {
-                Self::NodeRemoval
-            }
-            Situation::Steady => Self::Restart,
+    /// Returns the state of the replacement, if the hold is waiting for one.
+    pub(super) fn replacement(&self) -> Option<Replacement<'a>> {
+        match *self {
+            Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => Some(replacement),
+            _ => None,
         }
     }
 
     /// Returns the replacement pod, if the hold is waiting for one that exists.
     pub(super) fn pod(&self) -> Option<&'a PodView> {
-        match self {
-            Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.pod(),
-            _ => None,
-        }
+        self.replacement()?.pod()
+    }
+
+    /// Returns whether a Restart handover's pod belongs to the newest revision, in which case no rollout replaces it.
+    pub(crate) fn needs_restart(&self) -> bool {
+        matches!(self, Self::Rollout | Self::Restart | Self::NodeRemoval)
     }
 
     /// Returns the step that a hold's status reports. An ordinary start is one step there, so that it costs one write.
@@ -158,14 +156,7 @@ impl<'a> Awaited<'a> {
 
     /// Returns whether the API server has rejected the replacement pod.
     pub(super) fn is_refused(&self) -> bool {
-        matches!(
-            self,
-            Self::Rolling(Replacement::Refused(_))
-                | Self::SurgePod {
-                    replacement: Replacement::Refused(_),
-                    ..
-                }
-        )
+        matches!(self.replacement(), Some(Replacement::Refused(_)))
     }
 
     /// Returns a stable identifier for metrics and conditions.
@@ -185,13 +176,34 @@ impl<'a> Awaited<'a> {
 
     /// Returns when the replacement pod becomes available, if that is known.
     pub fn available_at(&self) -> Option<Timestamp> {
-        match self {
-            Self::Rolling(Replacement::AvailableAt(_, at))
-            | Self::SurgePod {
-                replacement: Replacement::AvailableAt(_, at),
-                ..
-            } => Some(*at),
+        match self.replacement()? {
+            Replacement::AvailableAt(_, at) => Some(at),
             _ => None,
+        }
+    }
+
+    /// Returns what to report. If the workload has become `unsupported`, or the API server rejects Belay's write with the
+    /// `refusal`, and that prevents this step, the report has that cause.
+    pub(crate) fn report(
+        &self,
+        workload: &Workload<'_>,
+        unsupported: Option<Unsupported>,
+        refusal: Option<&str>,
+    ) -> Report {
+        // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
+        let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
+        let awaits_write = matches!(self, Self::Restart | Self::Surge | Self::Detach);
+        let is_paused = *self == Self::Unobserved && unsupported == Some(Unsupported::Paused);
+
+        let (reason, message, is_write_rejected) = match (unsupported, refusal) {
+            (Some(why), _) if awaits_write || is_paused => ("HandoverBlocked", why.advice(), false),
+            (None, Some(refusal)) if awaits_write => (self.reason(), refusal.to_owned(), true),
+            _ => (self.reason(), self.describe(workload), self.is_refused()),
+        };
+        Report {
+            reason,
+            message,
+            is_write_rejected,
         }
     }
 

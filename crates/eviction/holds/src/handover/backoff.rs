@@ -16,26 +16,22 @@
 #[cfg(test)]
 mod tests;
 
-use super::plan::{Input, Plan};
-use super::situation::Workload;
-use crate::action::{Action, Event, Reference};
-use crate::policy::{Mode, Settings};
+use super::plan::{Context, Plan};
+use crate::action::{Action, Event};
+use crate::policy::Mode;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Phase};
 
 /// Evicts the crashing replacements of the pods that are gone, if the workload is down.
-pub(super) fn reconcile(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-    plan: &mut Plan,
-) {
+pub(super) fn reconcile(cx: Context<'_>, plan: &mut Plan) {
+    let workload = cx.workload;
     let is_serving = workload.active_pods().any(|pod| pod.ready_since.is_some());
-    if is_serving || !settings.can_evict_pods() {
+    if is_serving || !cx.settings.can_evict_pods() {
         return;
     }
 
-    let ended: Vec<&HoldView> = input
+    let ended: Vec<&HoldView> = cx
+        .input
         .holds
         .iter()
         .filter(|(hold, victim)| {
@@ -55,15 +51,8 @@ pub(super) fn reconcile(
             "Evicted replacement pod {}, which was in CrashLoopBackOff, so that a new pod starts now that pod {} is gone",
             pod.name, hold.spec.victim_name
         );
-        let event = Event {
-            namespace: hold.namespace.clone(),
-            regarding: Reference::workload(workload.deployment),
-            related: Some(Reference::pod(&pod.name, &pod.uid)),
-            warning: false,
-            reason: "ReplacementEvicted",
-            action: "Evict",
-            note,
-        };
+        let event = Event::for_hold(hold, "ReplacementEvicted", "Evict", note)
+            .about_pod(&pod.name, &pod.uid);
         plan.add(vec![Action::EvictReplacement {
             pod: pod.object(),
             event,

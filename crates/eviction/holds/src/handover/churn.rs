@@ -10,10 +10,8 @@ mod tests;
 use belay_kube_rules::do_not_disrupt::MIN_KARPENTER_MINOR;
 use jiff::SignedDuration;
 
-use super::plan::Input;
-use super::situation::Workload;
+use super::plan::{Context, Input};
 use crate::evictors::KARPENTER;
-use crate::policy::Settings;
 use crate::view::hold::{HoldView, Outcome, Phase};
 use crate::view::{PodView, Strategy};
 
@@ -22,31 +20,21 @@ use crate::view::{PodView, Strategy};
 const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns whether a new hold continues a cycle if Karpenter ignores leases.
-pub(super) fn needs_karpenter_version(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-) -> bool {
-    let mut holds = input.holds.iter();
-    settings.can_mark_pods()
-        && holds.any(|(hold, pod)| pod.is_some_and(|pod| is_repeated(input, workload, hold, pod)))
+pub(super) fn needs_karpenter_version(cx: Context<'_>) -> bool {
+    let mut holds = cx.input.holds.iter();
+    cx.settings.can_mark_pods()
+        && holds.any(|(hold, pod)| pod.is_some_and(|pod| is_repeated(cx, hold, pod)))
 }
 
 /// Returns why a new hold must not start a handover: it would continue a cycle, and no lease can prevent that.
-pub(super) fn reason_to_skip(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-    hold: &HoldView,
-    victim: &PodView,
-) -> Option<String> {
-    if !is_repeated(input, workload, hold, victim) {
+pub(super) fn reason_to_skip(cx: Context<'_>, hold: &HoldView, victim: &PodView) -> Option<String> {
+    if !is_repeated(cx, hold, victim) {
         return None;
     }
 
-    let remedy = if !settings.can_mark_pods() {
+    let remedy = if !cx.settings.can_mark_pods() {
         "enable evictionHold.detach.enabled".to_owned()
-    } else if input.preflight?.is_karpenter_outdated {
+    } else if cx.input.preflight?.is_karpenter_outdated {
         format!("upgrade Karpenter to 1.{MIN_KARPENTER_MINOR}")
     } else {
         return None;
@@ -60,23 +48,18 @@ pub(super) fn reason_to_skip(
 /// Returns whether a new hold follows two handovers, and Karpenter has launched the pod's node since the first started.
 ///
 /// During the drift of many nodes, a pod can also move several times, but it then leaves old nodes.
-fn is_repeated(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    hold: &HoldView,
-    victim: &PodView,
-) -> bool {
-    let would_overlap = workload.deployment.strategy != Strategy::Recreate;
+fn is_repeated(cx: Context<'_>, hold: &HoldView, victim: &PodView) -> bool {
+    let would_overlap = cx.workload.deployment.strategy != Strategy::Recreate;
     if hold.status.phase != Phase::Pending || !is_for_karpenter(hold) || !would_overlap {
         return false;
     }
-    let Some(removal) = workload.node_removals.get(&*hold.spec.victim_node) else {
+    let Some(removal) = cx.workload.node_removals.get(&*hold.spec.victim_node) else {
         return false;
     };
 
-    handovers_before(input, hold)
+    handovers_before(cx.input, hold)
         .filter(|second| victim.created_at.as_second() >= second.spec.requested_at.as_second())
-        .flat_map(|second| handovers_before(input, second))
+        .flat_map(|second| handovers_before(cx.input, second))
         .any(|first| removal.node_created_at.as_second() >= first.spec.requested_at.as_second())
 }
 

@@ -13,12 +13,10 @@ use jiff::Timestamp;
 use super::default_policy;
 use super::plan::Input;
 use super::situation::Workload;
-use crate::node_removal;
-use crate::policy::Mode;
-use crate::view::hold::{HoldSpec, HoldView, Outcome, deadline};
 
-/// Added to the timeout of each later turn, for the removal of the previous pod and the creation of the next surge pod.
-pub(super) const TURN_OVERHEAD_SECONDS: u32 = 5;
+use crate::policy::Mode;
+use crate::time::{CLIENT_RETRY, earlier, later};
+use crate::view::hold::{HoldSpec, HoldView, Outcome, deadline};
 
 /// Returns when the last pod ahead of this hold was handed over or deleted, unless that was before the hold started.
 pub(super) fn turn_started_at(input: &Input<'_>, hold: &HoldView) -> Option<Timestamp> {
@@ -82,7 +80,7 @@ fn current_deadline(input: &Input<'_>, hold: &HoldView) -> Timestamp {
 
 /// Returns the earliest limit of a hold other than its timeout.
 pub(crate) fn latest_release(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
-    node_removal::earlier(
+    earlier(
         workload.final_deadline(hold),
         default_policy::deadline(workload, hold),
     )
@@ -96,10 +94,9 @@ fn turn_deadline(input: &Input<'_>, hold: &HoldView) -> Option<Timestamp> {
     }
 
     let started_at = turn_started_at(input, hold)?;
-    let seconds = settings
-        .readiness_deadline_seconds
-        .saturating_add(TURN_OVERHEAD_SECONDS);
-    Some(deadline(started_at, seconds))
+    // The next pod is created only after the client has evicted the previous one.
+    let created_at = later(started_at, CLIENT_RETRY);
+    Some(deadline(created_at, settings.readiness_deadline_seconds))
 }
 
 /// Describes the expiry of a hold.

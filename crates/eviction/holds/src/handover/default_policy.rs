@@ -11,14 +11,16 @@
 mod tests;
 
 use belay_kube_rules::duration::DEFAULT_GRACE_PERIOD;
+use belay_kube_rules::notice_periods::AWS_SPOT;
 use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
 use crate::action::HoldLabels;
 use crate::answer::{Allowed, NO_SCHEDULABLE_NODE};
-use crate::evictors::{self, EvictionClient, Evictor, RetryLimit};
-use crate::node_removal::{self, AWS_SPOT_NOTICE, NodeRemoval};
+use crate::evictors::{self, Evictor, RetryLimit};
+use crate::node_removal::{self, NodeRemoval};
 use crate::policy::{BudgetEffect, Consent, Settings};
+use crate::time::{CLIENT_RETRY, earlier, later};
 use crate::view::hold::{HoldSpec, HoldTrigger, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView};
 
@@ -88,12 +90,11 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     let grace_period = workload.grace_seconds(hold);
 
     let patience = hold.client().and_then(|it| patience(it, grace_period));
-    let gives_up_at = patience.and_then(|patience| hold.requested_at.checked_add(patience).ok());
+    let gives_up_at = patience.map(|patience| later(hold.requested_at, patience));
 
-    let stops_at = assumed_notice(workload, hold)
-        .and_then(|noticed_at| noticed_at.checked_add(spot_limit(grace_period)).ok());
+    let stops_at = assumed_notice(workload, hold).map(|at| later(at, spot_limit(grace_period)));
 
-    node_removal::earlier(gives_up_at, stops_at)
+    earlier(gives_up_at, stops_at)
 }
 
 /// Returns whether a notice period is too short for both a hold and the default grace period. A handover that starts
@@ -124,8 +125,7 @@ pub fn patience(client: &Evictor, grace_period_seconds: Option<i64>) -> Option<S
 
 /// Returns how long after an interruption's notice a pod can be held, so that its client evicts it in time to stop.
 pub fn spot_limit(grace_period_seconds: Option<i64>) -> SignedDuration {
-    let retry = SignedDuration::from_secs(EvictionClient::default().strategy.retry_seconds.into());
-    AWS_SPOT_NOTICE - node_removal::time_to_stop(grace_period_seconds) - retry
+    AWS_SPOT - node_removal::time_to_stop(grace_period_seconds) - CLIENT_RETRY
 }
 
 /// Returns when a cordoned Spot instance on AWS got its notice, if its drain is an interruption. An EKS managed node group
@@ -138,7 +138,7 @@ fn assumed_notice(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp>
 
     // A node that has outlived one notice period was not cordoned for an interruption, but can be drained for one.
     let since_cordon = hold.requested_at.duration_since(removal.since);
-    let is_recent = (SignedDuration::ZERO..AWS_SPOT_NOTICE).contains(&since_cordon);
+    let is_recent = (SignedDuration::ZERO..AWS_SPOT).contains(&since_cordon);
     Some(if is_recent {
         removal.since
     } else {

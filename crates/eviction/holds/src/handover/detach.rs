@@ -23,7 +23,7 @@ use jiff::Timestamp;
 use super::awaited::{Awaited, check_rolled_out};
 use super::endpoint_removal::{self, Step};
 use super::open_hold::{Method, OpenHold, Stage};
-use super::plan::{Input, Plan};
+use super::plan::{Context, Plan};
 use super::situation::{self, Workload};
 use super::{backoff, default_policy, min_ready, startup};
 use crate::action::{Action, Detachment};
@@ -214,9 +214,7 @@ pub fn concurrency(deployment: &DeploymentView, settings: &Settings) -> usize {
 }
 
 pub(super) struct Detach<'a> {
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
-    settings: &'a Settings,
+    cx: Context<'a>,
     /// False after the policy has switched to another method.
     is_enabled: bool,
     /// The held pods that this reconcile has found a replacement for.
@@ -245,7 +243,7 @@ impl<'a> Method<'a> for Detach<'a> {
 
         // A deleted ReplicaSet is not treated as scaled down. The release would return the pod to that ReplicaSet, and
         // the garbage collector would then delete the pod.
-        let replica_set = self.workload.replica_set_of(pod);
+        let replica_set = self.cx.workload.replica_set_of(pod);
         if replica_set.is_some_and(|set| set.replicas == 0) {
             let why = "the pod's ReplicaSet was scaled down";
             return Stage::Ended(Outcome::NotNeeded, why.to_owned());
@@ -253,16 +251,11 @@ impl<'a> Method<'a> for Detach<'a> {
         Stage::Unfinished
     }
 
-    /// A detached pod is evicted only after its release.
-    fn has_removed(&self, _: &HoldView) -> bool {
-        false
-    }
-
     /// Returns a single replica whose replacement crashes, for example on a lock, so that its ReplicaSet deletes that
     /// replacement. It would otherwise remain in its backoff, and a budget could deny its eviction.
     fn undo(&self, pod: &PodView) -> Option<Action> {
-        let workload = self.workload;
-        let is_crashing = self.settings.is_default_policy()
+        let workload = self.cx.workload;
+        let is_crashing = self.cx.settings.is_default_policy()
             && workload.deployment.replicas == 1
             && workload.active_pods().any(backoff::is_backing_off);
         (is_crashing && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
@@ -270,7 +263,7 @@ impl<'a> Method<'a> for Detach<'a> {
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
         if !holds.is_empty() {
-            min_ready::wake_when_available(self.workload, plan, self.input.now);
+            min_ready::wake_when_available(self.cx.workload, plan, self.cx.now);
         }
 
         let mut free_slots = self.free_slots();
@@ -280,7 +273,7 @@ impl<'a> Method<'a> for Detach<'a> {
             }
 
             let is_due = open.awaited == Awaited::Detach
-                && !default_policy::follows_failure(self.workload, open.hold.spec.requested_at);
+                && !default_policy::follows_failure(self.cx.workload, open.hold.spec.requested_at);
             if free_slots > 0 && is_due {
                 free_slots -= 1;
                 plan.add(self.detach(open));
@@ -292,16 +285,9 @@ impl<'a> Method<'a> for Detach<'a> {
 }
 
 impl<'a> Detach<'a> {
-    pub(super) fn new(
-        input: &'a Input<'a>,
-        workload: &'a Workload<'a>,
-        settings: &'a Settings,
-        may_detach: bool,
-    ) -> Self {
+    pub(super) fn new(cx: Context<'a>, may_detach: bool) -> Self {
         Self {
-            input,
-            workload,
-            settings,
+            cx,
             is_enabled: may_detach,
             replaced: Vec::new(),
             made_unready: Vec::new(),
@@ -310,9 +296,10 @@ impl<'a> Detach<'a> {
 
     /// Returns how many detached pods of the victim's ReplicaSet can be released.
     fn releasable(&self, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> usize {
-        let now = self.input.now;
+        let now = self.cx.now;
 
         let (mut ended, open): (Vec<_>, Vec<_>) = self
+            .cx
             .input
             .holds
             .iter()
@@ -342,18 +329,18 @@ impl<'a> Detach<'a> {
         }
 
         let ready_seconds = if min_ready::has_time_to_wait(hold, now, plan) {
-            min_ready::required_seconds(self.workload)
+            min_ready::required_seconds(self.cx.workload)
         } else {
-            self.workload.min_ready_seconds()
+            self.cx.workload.min_ready_seconds()
         };
         let stable_from = is_unrequested(hold).then_some(since);
-        let siblings = Siblings::of(self.workload, victim, stable_from, ready_seconds, now);
+        let siblings = Siblings::of(self.cx.workload, victim, stable_from, ready_seconds, now);
 
         let new_pods = siblings.serving.iter().filter(|pod| is_new(pod, since));
         let replaced = new_pods.count().saturating_sub(removed);
 
         // The cache of pods can lag behind a scale-down that the ReplicaSet's status already shows.
-        let replica_set = self.workload.replica_set_of(victim);
+        let replica_set = self.cx.workload.replica_set_of(victim);
         let unavailable = replica_set.map_or(0, |set| set.unavailable_replicas as usize);
         let unneeded = detach_times
             .len()
@@ -362,16 +349,17 @@ impl<'a> Detach<'a> {
     }
 
     fn has_available_pod(&self) -> bool {
-        let min_ready = self.workload.min_ready_seconds();
-        self.workload
+        let min_ready = self.cx.workload.min_ready_seconds();
+        self.cx
+            .workload
             .active_pods()
-            .any(|pod| !pod.is_detached() && pod.is_available(min_ready, self.input.now))
+            .any(|pod| !pod.is_detached() && pod.is_available(min_ready, self.cx.now))
     }
 
     /// Returns the stage of a replaced pod, which is released once it has left its Services.
     fn leave_services(&mut self, hold: &HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage {
         let leaving = self.made_unready.len();
-        match endpoint_removal::next_step(self.input, self.workload, hold, pod, leaving, plan) {
+        match endpoint_removal::next_step(self.cx, hold, pod, leaving, plan) {
             Step::Release => {
                 let why = "enough other pods are available";
                 return Stage::Ended(Outcome::HandedOver, why.to_owned());
@@ -385,17 +373,17 @@ impl<'a> Detach<'a> {
     /// Returns how many more pods can be detached now.
     fn free_slots(&self) -> usize {
         let can_detach = self.is_enabled
-            && self.workload.supported(self.settings).is_ok()
-            && !default_policy::lacks_surge_capacity(self.workload);
+            && self.cx.unsupported().is_none()
+            && !default_policy::lacks_surge_capacity(self.cx.workload);
         if !can_detach {
             return 0;
         }
 
-        let detached = self.input.holds.iter().filter(|(hold, pod)| {
+        let detached = self.cx.input.holds.iter().filter(|(hold, pod)| {
             !hold.status.phase.is_released()
                 && pod.is_some_and(|pod| pod.is_active() && pod.is_detached())
         });
-        concurrency(self.workload.deployment, self.settings).saturating_sub(detached.count())
+        concurrency(self.cx.workload.deployment, self.cx.settings).saturating_sub(detached.count())
     }
 
     /// Returns the actions that detach the pod.
@@ -406,13 +394,13 @@ impl<'a> Detach<'a> {
             open.status.reverted_at = None;
         }
         if was_returned(hold, open.victim) {
-            open.status.reverted_at.get_or_insert(self.input.now);
+            open.status.reverted_at.get_or_insert(self.cx.now);
         }
 
-        let mut steps = open.confirm(self.workload);
+        let mut steps = open.confirm();
         steps.push(Action::MarkPod {
             pod: open.victim.object(),
-            labels: default_policy::labels(self.workload.deployment, self.settings),
+            labels: default_policy::labels(self.cx.workload.deployment, self.cx.settings),
             detach: Some(Detachment {
                 owner: hold.spec.workload.clone(),
                 since: hold.created_at,
@@ -425,9 +413,9 @@ impl<'a> Detach<'a> {
     fn wait(&self, mut open: OpenHold<'_>) -> Vec<Action> {
         let pod = open.victim;
         if pod.is_detached() {
-            open.status.restarted_at.get_or_insert(self.input.now);
+            open.status.restarted_at.get_or_insert(self.cx.now);
         }
-        let mut steps = open.update(self.workload);
+        let mut steps = open.update();
 
         // The hold records the start of the removal first, so that it ends whatever happens to the pod's condition.
         if self.made_unready.iter().any(|other| other.uid == pod.uid) {

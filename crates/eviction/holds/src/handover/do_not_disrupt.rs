@@ -14,24 +14,15 @@ mod tests;
 use belay_kube_rules::duration::saturating_seconds;
 use jiff::Timestamp;
 
-use super::plan::{Input, Plan};
+use super::plan::{Context, Input, Plan};
 use super::scale;
 use super::situation::Workload;
 use crate::action::Action;
 use crate::drain::{is_requested_by_karpenter, is_unrequested};
 use crate::evictors::ScaleUpExemption;
+use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, later};
 use crate::view::hold::HoldView;
 use crate::view::{DoNotDisruptMark, PodView, Strategy};
-
-/// Half of the notice period of a Spot instance on AWS, which can start while Belay is down.
-const LEASE_SECONDS: i64 = 60;
-
-/// The lease is renewed this long before it expires, which covers a change of the leader.
-const RENEW_SECONDS: i64 = 30;
-
-/// How long a lease outlasts the deadline of a terminating node, so that Belay can evict the pod first. If Belay is
-/// down, the pod loses this much of its grace period.
-const EVICTION_SECONDS: i64 = 5;
 
 /// Returns whether Karpenter is terminating the node of a hold that has no eviction request, unless another value of the
 /// annotation prevents that request. Such a pod needs a lease even before its turn, which then prevents the real request.
@@ -51,9 +42,7 @@ pub(super) fn is_as_good_as_requested(
 /// can mark pods. Removes other leases, except a running lease of a released pod. Skips inactive pods, and those that
 /// `belay drain` detached.
 pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
-    let can_mark = input
-        .protection
-        .is_some_and(|protection| protection.settings.can_mark_pods());
+    let marking = input.protected().filter(|cx| cx.settings.can_mark_pods());
     let mut surplus = surplus_pods(input, workload, plan);
 
     for (hold, victim) in input.holds.iter().copied() {
@@ -83,8 +72,12 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut P
         // The webhook also holds a released pod that has taken a job. Keep renewing that pod's lease, because the pod
         // would have no annotation between the end of the lease and the write of its busy hint.
         let is_held = !is_released || victim.is_busy;
-        if can_mark && awaits_eviction && has_replacement && is_held {
-            renew(input, workload, hold, victim, mark, plan);
+        if let Some(cx) = marking
+            && awaits_eviction
+            && has_replacement
+            && is_held
+        {
+            renew(cx, hold, victim, mark, plan);
         } else if is_released && let Some(end) = running_lease {
             plan.wake(end);
         } else if mark.lease_end().is_some() {
@@ -135,33 +128,39 @@ fn surplus_pods(input: &Input<'_>, workload: &Workload<'_>, plan: &Plan) -> i32 
 }
 
 /// Writes the lease if it is missing or expires soon, and schedules the next renewal. The lease is extended or
-/// shortened to end at most [`EVICTION_SECONDS`] after the node's deadline, and is not renewed beyond that.
+/// shortened to end at most [`CLIENT_RETRY`] after the node's deadline, so that Belay can evict the pod first.
+///
+/// A lease is renewed after half of its time, which leaves time for a change of the leader. It lasts for half of the
+/// notice period of a Spot instance on AWS, which can start while Belay is down.
 fn renew(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
+    cx: Context<'_>,
     hold: &HoldView,
     victim: &PodView,
     mark: DoNotDisruptMark,
     plan: &mut Plan,
 ) {
     // Belay replaces the value of a user or a busy rule only if Karpenter ignores it.
-    if let Some(end) = victim.active_other_end(input.now) {
+    if let Some(end) = victim.active_other_end(cx.now) {
         plan.wake(end);
         return;
     }
 
-    let now = input.now.as_second();
-    let limit = workload
+    let now = cx.now.as_second();
+    let half_lease = COMPONENT_WAIT.as_secs();
+    let limit = cx
+        .workload
         .final_deadline(&hold.spec)
-        .map_or(i64::MAX, |deadline| deadline.as_second() + EVICTION_SECONDS);
-    let needs_no_renewal = now + RENEW_SECONDS + 1..limit;
+        .map_or(i64::MAX, |deadline| {
+            later(deadline, CLIENT_RETRY).as_second()
+        });
+    let needs_no_renewal = now + half_lease + 1..limit;
     let kept_end = mark
         .lease_end()
         .map(Timestamp::as_second)
         .filter(|end| *end == limit || needs_no_renewal.contains(end));
-    let end = kept_end.unwrap_or(limit.min(now + LEASE_SECONDS));
+    let end = kept_end.unwrap_or(limit.min(now + 2 * half_lease));
     if end < limit {
-        plan.wake(Timestamp::from_second(end - RENEW_SECONDS).unwrap_or(Timestamp::MAX));
+        plan.wake(Timestamp::from_second(end - half_lease).unwrap_or(Timestamp::MAX));
     }
 
     // Karpenter rejects a duration that is not positive, which a node's clock can cause.

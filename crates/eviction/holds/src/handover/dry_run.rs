@@ -8,13 +8,10 @@ mod tests;
 use jiff::Timestamp;
 
 use super::situation::Workload;
-use super::{default_policy, min_ready};
+use super::{default_policy, restart, scale};
 use crate::action::{Action, Detachment};
 use crate::policy::{Mode, Settings, default_mode};
-use crate::view::handover::{self, HandoverRecord};
-use crate::view::hold::{HoldView, WorkloadRef};
-use crate::view::surge::SurgeRecord;
-use crate::view::{DeploymentView, ObjectRef};
+use crate::view::hold::{HoldSpec, HoldView, WorkloadRef};
 
 /// Stands for the UID of the held pod in records.
 const NO_POD: &str = "dry-run";
@@ -63,8 +60,19 @@ pub fn first_write(
 ) -> Option<Action> {
     match mode {
         Mode::Detach => detach_write(workload, settings, now),
-        Mode::Restart => Some(restart_write(workload.deployment, settings, now)),
-        Mode::Scale => Some(scale_write(workload, settings, now)),
+        Mode::Restart => {
+            let hold = HoldSpec {
+                victim_uid: NO_POD.to_owned(),
+                ..HoldSpec::default()
+            };
+            Some(restart::restart_write(
+                workload.deployment,
+                &hold,
+                false,
+                now,
+            ))
+        }
+        Mode::Scale => Some(scale::first_write(workload, NO_POD, now)),
     }
 }
 
@@ -83,69 +91,4 @@ fn detach_write(workload: &Workload<'_>, settings: &Settings, now: Timestamp) ->
             since: now,
         }),
     })
-}
-
-fn restart_write(deployment: &DeploymentView, settings: &Settings, now: Timestamp) -> Action {
-    let record = HandoverRecord {
-        victim: NO_POD.to_owned(),
-        requested_at: now,
-        deadline: now,
-        restarted_at: now,
-        from: deployment.slot.clone(),
-        to: handover::next_slot(deployment.slot.as_deref()).to_owned(),
-        revision: deployment.revision,
-        second_try: false,
-        rolled_back: false,
-    };
-
-    Action::PatchTemplate {
-        deployment: object_ref(deployment),
-        slot: Some(record.to.clone()),
-        records: handover::with_record(&deployment.records, record),
-        raise_min_ready_from: min_ready::to_raise(deployment),
-        field_manager: settings.field_manager.clone(),
-    }
-}
-
-fn scale_write(workload: &Workload<'_>, settings: &Settings, now: Timestamp) -> Action {
-    let deployment = workload.deployment;
-    let (scaler_kind, object) = match workload.autoscaler {
-        Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-        None => (deployment.kind.scaler_kind(), object_ref(deployment)),
-    };
-    let (original, maximum) = match workload.autoscaler {
-        Some(autoscaler) => (autoscaler.minimum, autoscaler.maximum),
-        None => (Some(deployment.replicas), i32::MAX),
-    };
-
-    let base = deployment.replicas.max(original.unwrap_or(0));
-    let record = SurgeRecord {
-        workload: deployment.uid.clone(),
-        original,
-        base,
-        floor: base,
-        surge: i32::from(base < maximum),
-        awaited: vec![NO_POD.to_owned()],
-        released: Vec::new(),
-        since: now,
-        revision: deployment.revision,
-        renewed: false,
-    };
-
-    Action::Surge {
-        scaler_kind,
-        object,
-        number: record.field_value(),
-        record: Some(record),
-        field_manager: settings.field_manager.clone(),
-    }
-}
-
-fn object_ref(deployment: &DeploymentView) -> ObjectRef {
-    ObjectRef {
-        namespace: deployment.namespace.clone(),
-        name: deployment.name.clone(),
-        uid: deployment.uid.clone(),
-        resource_version: deployment.resource_version.clone(),
-    }
 }

@@ -14,24 +14,18 @@ mod tests;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::plan::{Input, Plan, TrialQuery, TrialResult};
-use super::progress::later;
+use super::plan::{Context, Plan, TrialQuery, TrialResult};
 use super::situation::Workload;
 use crate::action::Action;
+use crate::time::{PROPAGATION, TICK, later};
 use crate::view::PodView;
 use crate::view::hold::HoldView;
 
 /// The reason of the `Ready` condition that Belay writes.
 pub const UNREADY_REASON: &str = "BelayHandover";
 
-/// How long after the condition's time the pod is evicted. In measurements, proxies removed an endpoint within three
-/// seconds, and the API truncates that time to seconds.
-const UNDISTURBED: SignedDuration = SignedDuration::from_secs(4);
-
 /// The longest removal. It covers a restoration by the kubelet, and the repeated write.
 const TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
-
-const TRIAL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 
 /// The next step for a detached pod whose replacement is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +38,13 @@ pub(super) enum Step {
 /// Decides the next step, and schedules the reconcile or requests the trial that follows it. This
 /// reconcile has already decided to make `made_unready` other pods unready.
 pub(super) fn next_step(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
+    cx: Context<'_>,
     hold: &HoldView,
     pod: &PodView,
     made_unready: usize,
     plan: &mut Plan,
 ) -> Step {
-    let now = input.now;
+    let Context { workload, now, .. } = cx;
     let ends_at = later(removal_start(hold, now), TIMEOUT);
     let has_time = now < ends_at && ends_at <= hold.spec.deadline;
     let stays = pod.is_busy || workload.is_protected_from_karpenter(hold, pod, now);
@@ -60,12 +53,13 @@ pub(super) fn next_step(
     }
 
     if let Some(since) = pod.shutdown.made_unready_at() {
-        let removed_at = later(since, UNDISTURBED).min(ends_at);
-        if now >= removed_at {
-            return Step::Release;
-        }
-        plan.wake(removed_at);
-        return Step::Wait;
+        let removed_at = later(since, PROPAGATION + TICK).min(ends_at);
+        let is_removed = plan.is_due(removed_at, now);
+        return if is_removed {
+            Step::Release
+        } else {
+            Step::Wait
+        };
     }
 
     plan.wake(ends_at);
@@ -73,12 +67,16 @@ pub(super) fn next_step(
         return Step::Wait;
     }
 
-    let trial = input.trials.iter().find(|trial| trial.pod_uid == *pod.uid);
+    let trial = cx
+        .input
+        .trials
+        .iter()
+        .find(|trial| trial.pod_uid == *pod.uid);
     match trial.map(|trial| trial.result) {
         Some(TrialResult::Passed) => Step::MakeUnready,
         Some(TrialResult::Skipped) => Step::Release,
         Some(TrialResult::Denied) => {
-            plan.wake(later(now, TRIAL_INTERVAL));
+            plan.wake(later(now, TICK));
             Step::Wait
         }
         None => {

@@ -8,16 +8,12 @@
 #[cfg(test)]
 mod tests;
 
-use jiff::SignedDuration;
-
 use super::plan::{Input, Plan};
-use super::progress::later;
 use super::situation::Workload;
 use crate::action::Action;
+use crate::time::{COMPONENT_WAIT, later};
 use crate::view::ReplicaSetView;
 use crate::view::hold::{HoldStatus, HoldView, Mode, Phase};
-
-const WAKE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns whether the ReplicaSet lacks pods, and reports no reason for that.
 pub(super) fn is_frozen(workload: &Workload<'_>, set: &ReplicaSetView) -> bool {
@@ -44,9 +40,7 @@ pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan
             continue;
         }
 
-        let due_at = later(prompted_at, WAKE_INTERVAL);
-        if input.now < due_at {
-            plan.wake(due_at);
+        if !plan.is_due(later(prompted_at, COMPONENT_WAIT), input.now) {
             continue;
         }
 
@@ -55,10 +49,7 @@ pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan
             ..hold.status.clone()
         };
         plan.add(vec![
-            Action::UpdateHold {
-                hold: hold.object(),
-                status,
-            },
+            Action::update(hold, status),
             Action::WakeReplicaSet { set: set.object() },
         ]);
     }

@@ -13,95 +13,63 @@
 
 use jiff::Timestamp;
 
-use super::plan::{Input, Plan};
-use super::proactive;
-use crate::action::{Action, Event, Reference};
+use super::plan::{Context, Input, Plan};
+use super::{deadlines, proactive};
+use crate::action::{Action, Event};
+use crate::answer::format_time;
 use crate::drain;
-use crate::view::DeploymentView;
+use crate::time::later;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
-
-/// The message of the outcome `Abandoned`.
-pub(super) const ABANDONED: &str = "the eviction is no longer being requested";
-
-/// Updates an open hold's status if it changed. Emits `EvictionHeld` for a new hold that is not proactive, and
-/// `HandoverBlocked` when the handover becomes blocked.
-pub(super) fn update_waiting_status(
-    deployment: &DeploymentView,
-    hold: &HoldView,
-    status: HoldStatus,
-) -> Vec<Action> {
-    if status == hold.status {
-        return Vec::new();
-    }
-
-    let is_newly_blocked = status.is_blocked() && !hold.status.is_blocked();
-    let blocked_event = is_newly_blocked.then(|| {
-        let note = format!(
-            "Handover of pod {} is blocked: {}",
-            hold.spec.victim_name, status.message
-        );
-        event(hold, deployment, true, "HandoverBlocked", "Hold", note)
-    });
-
-    let mut steps = vec![Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }];
-    steps.extend(held_event(deployment, hold));
-    steps.extend(blocked_event);
-    steps
-}
 
 /// Returns the `EvictionHeld` Events when a hold is first reconciled. Proactive holds are skipped, because they have
 /// already emitted `NodeAboutToGo`.
-fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Action> {
-    if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::NodeRemoval {
+pub(super) fn held_events(hold: &HoldView) -> Vec<Action> {
+    let spec = &hold.spec;
+    if hold.status.phase != Phase::Pending || spec.trigger == HoldTrigger::NodeRemoval {
         return Vec::new();
     }
 
-    let evictor = if hold.spec.evictor.is_empty() {
-        "an unknown user"
-    } else {
-        &hold.spec.evictor
-    };
     let note = format!(
-        "Holding eviction of pod {} from node {}, requested by {evictor}, while its {} replaces it; the hold ends by \
+        "Holding eviction of pod {} from node {}, requested by {}, while its {} replaces it; the hold ends by \
          {} at the latest",
-        hold.spec.victim_name,
-        hold.spec.victim_node,
-        deployment.kind.as_str(),
-        hold.spec.deadline.strftime("%H:%M:%SZ")
+        spec.victim_name,
+        spec.victim_node,
+        spec.evictor_name(),
+        spec.workload.kind,
+        format_time(spec.deadline, spec.requested_at)
     );
     let node_note = format!(
-        "Holding eviction of pod {}/{} while {} replaces it; check progress with: kubectl get evictionholds -n {}",
-        hold.namespace,
-        hold.spec.victim_name,
-        deployment.title(),
-        hold.namespace
+        "Holding eviction of pod {namespace}/{} while {} {} replaces it; check progress with: kubectl get evictionholds -n {namespace}",
+        spec.victim_name,
+        spec.workload.kind,
+        spec.workload.name,
+        namespace = hold.namespace
     );
 
     vec![
-        event(hold, deployment, false, "EvictionHeld", "Hold", note),
+        Action::Event(Event::for_hold(hold, "EvictionHeld", "Hold", note)),
         Action::Event(Event::held_on_node(hold, node_note)),
     ]
 }
 
 /// Returns whether an open hold is abandoned: its eviction was requested, its drain is over, and no ongoing node
-/// removal triggered it.
-pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
+/// removal triggered it. The start of its turn counts as a request, so that all pods move even if the client asks only once.
+pub(super) fn is_abandoned(cx: Context<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
     let is_node_removal_ongoing = hold.spec.trigger == HoldTrigger::NodeRemoval
-        && proactive::is_triggered_by_node(input, &hold.spec.victim_node);
-    !is_node_removal_ongoing && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
+        && proactive::is_triggered_by_node(cx, &hold.spec.victim_node);
+    if is_node_removal_ongoing || drain::is_unrequested(hold) {
+        return false;
+    }
+
+    let pause = hold.abandon_after(cx.input.rules.abandon_after);
+    let turn = deadlines::turn_started_at(cx.input, hold);
+    is_drain_over(cx.input, hold, plan)
+        && turn.is_none_or(|at| plan.is_due(later(at, pause), cx.now))
 }
 
 /// Returns whether a hold's drain is over. If not, schedules a reconcile for when it could be.
 pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
-    let end = drain::ends_at(hold, input.rules.abandon_after);
-    if input.now < end {
-        plan.wake(end);
-        return false;
-    }
-    true
+    plan.is_due(drain::ends_at(hold, input.rules.abandon_after), input.now)
 }
 
 /// Releases the hold, and emits an Event unless the pod was handed over. The release lasts for the rest of the drain,
@@ -112,10 +80,7 @@ pub(super) fn release(
     message: &str,
     now: Timestamp,
 ) -> Vec<Action> {
-    let update = Action::UpdateHold {
-        hold: hold.object(),
-        status: hold.status.released(outcome, message.to_owned(), now),
-    };
+    let update = Action::update(hold, hold.status.released(outcome, message.to_owned(), now));
     if outcome == Outcome::HandedOver {
         return vec![update];
     }
@@ -124,26 +89,12 @@ pub(super) fn release(
         "Released the eviction hold on pod {}: {message}",
         hold.spec.victim_name
     );
-    let (reason, warning) = if outcome.is_failure() {
-        ("HandoverFailed", true)
+    let event = if outcome.is_failure() {
+        Event::for_hold(hold, "HandoverFailed", "Release", note).warning()
     } else {
-        ("EvictionReleased", false)
+        Event::for_hold(hold, "EvictionReleased", "Release", note)
     };
-
-    let released = Event {
-        namespace: hold.namespace.clone(),
-        regarding: Reference::workload_of(&hold.spec),
-        related: Some(Reference::pod(
-            &hold.spec.victim_name,
-            &hold.spec.victim_uid,
-        )),
-        warning,
-        reason,
-        action: "Release",
-        note,
-    };
-
-    vec![update, Action::Event(released)]
+    vec![update, Action::Event(event)]
 }
 
 /// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.
@@ -154,27 +105,4 @@ pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
         status.message.push_str(remark);
     }
     status
-}
-
-/// Returns an Event on the workload that refers to the held pod.
-pub(super) fn event(
-    hold: &HoldView,
-    deployment: &DeploymentView,
-    warning: bool,
-    reason: &'static str,
-    action: &'static str,
-    note: String,
-) -> Action {
-    Action::Event(Event {
-        namespace: deployment.namespace.clone(),
-        regarding: Reference::workload(deployment),
-        related: Some(Reference::pod(
-            &hold.spec.victim_name,
-            &hold.spec.victim_uid,
-        )),
-        warning,
-        reason,
-        action,
-        note,
-    })
 }

@@ -9,19 +9,17 @@
 #[cfg(test)]
 mod tests;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
-use super::hold_status::event;
 use super::plan::Plan;
 use super::progress::Handover;
 use super::situation::Workload;
 use super::startup;
+use crate::action::{Action, Event};
 use crate::answer::format_time;
+use crate::time::LONGEST_STARTUP;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, WaitReason};
-
-/// How long a last pod waits before it is counted for the alert. It leaves half of the default timeout to react.
-const ALERT_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns whether the hold continues without progress, only because its pod is the last.
 pub(super) fn is_stalled(hold: &HoldView) -> bool {
@@ -53,15 +51,8 @@ pub(super) fn report_stall(
         handover.awaited.describe(handover.workload),
         handover.awaited.lock_hint()
     );
-    let deployment = handover.workload.deployment;
-    plan.add(vec![event(
-        hold,
-        deployment,
-        true,
-        "ReplacementFailing",
-        "Hold",
-        note,
-    )]);
+    let event = Event::for_hold(hold, "ReplacementFailing", "Hold", note);
+    plan.add(vec![Action::Event(event.warning())]);
 }
 
 /// Returns whether the workload's only ready pod has waited for five minutes, and no slow start explains that.
@@ -83,5 +74,5 @@ pub fn has_waited_too_long(
         let starting = pod.startup.underway().filter(|it| !it.is_failing);
         pod.node.is_some() && starting.is_some_and(|it| now.duration_since(it.since) < expected)
     });
-    !is_starting && now.duration_since(hold.spec.requested_at) >= ALERT_AFTER
+    !is_starting && now.duration_since(hold.spec.requested_at) >= LONGEST_STARTUP
 }

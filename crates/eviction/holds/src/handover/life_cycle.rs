@@ -5,29 +5,23 @@
 //! the write to its surge record that must come first. `docs/concepts/hold-rules.md` states the
 //! rules for users.
 
-use jiff::SignedDuration;
-
 use super::awaited::Awaited;
 use super::detach::Detach;
 use super::endpoint_removal::removal_start;
-use super::held::Blockers;
-use super::hold_status::{ABANDONED, is_abandoned, release};
+
+use super::hold_status::{is_abandoned, release};
 use super::open_hold::{Method, OpenHold, Stage};
-use super::plan::{Input, Outlook, Plan};
-use super::progress::later;
+use super::plan::{Context, Input, Outlook, Plan};
 use super::restart::Restart;
 use super::scale::Scale;
-use super::situation::Workload;
 use super::wait::{self, Wait};
 use super::{deadlines, default_policy, last_pod, min_ready, preflight, proactive, step};
-use crate::answer::Held;
+
 use crate::drain::is_unrequested;
-use crate::policy::{Mode, Settings, Unsupported};
+use crate::policy::Mode;
+use crate::time::{SKEW, later};
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
-
-/// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
-const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
 
 /// What becomes of an open hold.
 enum Next<'a> {
@@ -37,7 +31,7 @@ enum Next<'a> {
 
 /// Plans the next step of each open hold. `may_detach` is false after the policy has switched to another method.
 pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Plan) {
-    let Some((workload, settings)) = input.protected_workload() else {
+    let Some(cx) = input.protected() else {
         for hold in input.open_holds() {
             let (outcome, message) = without_protection(input, hold);
             plan.add(release(hold, outcome, &message, input.now));
@@ -45,16 +39,16 @@ pub(super) fn advance<'a>(input: &'a Input<'a>, may_detach: bool, plan: &mut Pla
         return;
     };
 
-    let mut method: Box<dyn Method<'a> + 'a> = match settings.mode {
-        Mode::Detach => Box::new(Detach::new(input, workload, settings, may_detach)),
-        Mode::Restart => Box::new(Restart::new(input, workload, settings)),
-        Mode::Scale => Box::new(Scale::new(input, workload, settings)),
+    let mut method: Box<dyn Method<'a> + 'a> = match cx.settings.mode {
+        Mode::Detach => Box::new(Detach::new(cx, may_detach)),
+        Mode::Restart => Box::new(Restart { cx }),
+        Mode::Scale => Box::new(Scale {
+            cx,
+            spare_pods_used: 0,
+        }),
     };
     let mut life_cycle = LifeCycle {
-        input,
-        workload,
-        settings,
-        unsupported: workload.supported(settings).err(),
+        cx,
         outlook: input.outlook,
     };
 
@@ -90,11 +84,7 @@ fn without_protection(input: &Input<'_>, hold: &HoldView) -> (Outcome, String) {
 }
 
 struct LifeCycle<'a> {
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
-    settings: &'a Settings,
-    /// Why no handover can start now.
-    unsupported: Option<Unsupported>,
+    cx: Context<'a>,
     outlook: Option<Outlook>,
 }
 
@@ -108,8 +98,8 @@ impl<'a> LifeCycle<'a> {
         victim: Option<&'a PodView>,
         plan: &mut Plan,
     ) -> Next<'a> {
-        let input = self.input;
-        let workload = self.workload;
+        let cx = self.cx;
+        let input = cx.input;
 
         if input.workload_of(hold).is_none() {
             let (outcome, message) = without_protection(input, hold);
@@ -119,7 +109,7 @@ impl<'a> LifeCycle<'a> {
             let (outcome, message) = self.without_pod(hold, method.has_removed(hold));
             return Next::Release(outcome, message.to_owned());
         };
-        if let Some(why) = self.unsupported.filter(|why| why.ends_holds()) {
+        if let Some(why) = cx.unsupported().filter(|why| why.ends_holds()) {
             return Next::Release(Outcome::NotNeeded, why.advice());
         }
         if let Some((outcome, message)) = self.reason_not_to_start(hold, victim) {
@@ -138,18 +128,22 @@ impl<'a> LifeCycle<'a> {
         let is_undo_due =
             method.undo(victim).is_some() && !min_ready::has_time_to_wait(hold, input.now, plan);
         if input.now >= hold.spec.deadline || is_undo_due {
-            let why = deadlines::describe_timeout(workload, hold);
+            let why = deadlines::describe_timeout(cx.workload, hold);
             return Next::Release(Outcome::Expired, hold.status.ending_message(&why));
         }
 
         let mut open = self.waiting(hold, victim, &stage);
-        if stage == Stage::Unfinished && !is_starting(&open) && is_abandoned(input, hold, plan) {
-            return Next::Release(Outcome::Abandoned, hold.status.ending_message(ABANDONED));
+        if stage == Stage::Unfinished && !is_starting(&open) && is_abandoned(cx, hold, plan) {
+            return Next::Release(
+                Outcome::Abandoned,
+                hold.status
+                    .ending_message("the eviction is no longer being requested"),
+            );
         }
 
         // A hold without an eviction request delays no drain, so it needs no reason.
         if !is_unrequested(hold) {
-            match wait::decide(input, workload, self.settings, &open, self.outlook, plan) {
+            match wait::decide(cx, &open, self.outlook, plan) {
                 Wait::Continue(wait) => open.status.wait = Some(wait),
                 Wait::Release(message) => {
                     // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
@@ -170,7 +164,7 @@ impl<'a> LifeCycle<'a> {
             (Outcome::HandedOver, "the handover has replaced the pod")
         } else if self.is_rolled_over(hold) {
             (Outcome::HandedOver, "a rollout has replaced the pod")
-        } else if self.input.now >= hold.spec.deadline {
+        } else if self.cx.now >= hold.spec.deadline {
             // The webhook allows the eviction at the deadline, without the controller.
             (
                 Outcome::Expired,
@@ -187,13 +181,14 @@ impl<'a> LifeCycle<'a> {
     /// Returns whether a pod of a newer revision is available. A pod of the held pod's revision is no evidence, because it
     /// may have been created after the deletion.
     fn is_rolled_over(&self, hold: &HoldView) -> bool {
-        let workload = self.workload;
+        let workload = self.cx.workload;
         let hash = Some(hold.spec.victim_hash.as_str());
         if hold.spec.victim_hash.is_empty() || workload.newest_hash() == hash {
             return false;
         }
 
-        let now = later(self.input.now, CLOCK_SKEW);
+        // The Deployment controller evaluates `minReadySeconds` with its own clock.
+        let now = later(self.cx.now, SKEW);
         workload.active_pods().any(|pod| {
             pod.template_hash.as_deref() != hash
                 && pod.is_available(workload.min_ready_seconds(), now)
@@ -202,69 +197,58 @@ impl<'a> LifeCycle<'a> {
 
     /// Returns the end of a hold whose handover has not started, and is not needed or would do harm.
     fn reason_not_to_start(&self, hold: &HoldView, victim: &PodView) -> Option<(Outcome, String)> {
+        let Context {
+            workload,
+            settings,
+            now,
+            ..
+        } = self.cx;
+
         // A surge lists all held pods, including those whose turn has not started.
-        let awaited = step::awaited(
-            self.workload,
-            victim,
-            self.settings.mode,
-            true,
-            self.input.now,
-        );
-        if proactive::has_begun(hold, self.workload) && awaited != Awaited::Surge {
+        let awaited = step::awaited(workload, victim, settings.mode, true, now);
+        if proactive::has_begun(hold, workload) && awaited != Awaited::Surge {
             return None;
         }
-
-        if let Some(reason) =
-            default_policy::exemption(self.workload, self.settings, victim, self.input.now)
-        {
+        if let Some(reason) = default_policy::exemption(workload, settings, victim, now) {
             let (outcome, why) = default_policy::end_of_hold(&reason);
             return Some((outcome, why.to_owned()));
         }
 
-        let harm = match awaited {
-            // A rollout replaces the pod, and its pod can be what fills the quota, unless that pod was rejected.
+        // A rollout replaces the pod, and its pod can be what fills the quota, unless that pod was rejected.
+        let is_rolling = matches!(
+            awaited,
             Awaited::Unobserved | Awaited::Rolling(_) | Awaited::Rollout
-                if !awaited.is_refused() =>
-            {
-                None
-            }
-            _ => preflight::harm(self.input, self.workload, self.settings, hold, victim),
-        }?;
-        Some((Outcome::Failed, harm))
+        );
+        if is_rolling && !awaited.is_refused() {
+            return None;
+        }
+        Some((Outcome::Failed, preflight::harm(self.cx, hold, victim)?))
     }
 
     /// Returns the hold with a status that reports what it is waiting for.
     fn waiting(&self, hold: &'a HoldView, victim: &'a PodView, stage: &Stage) -> OpenHold<'a> {
-        let workload = self.workload;
-        let now = self.input.now;
+        let workload = self.cx.workload;
+        let now = self.cx.now;
 
         let is_leaving = *stage == Stage::LeavingServices;
         let awaited = if is_leaving {
             Awaited::EndpointRemoval
         } else {
             let is_requested = !is_unrequested(hold);
-            step::awaited(workload, victim, self.settings.mode, is_requested, now)
+            step::awaited(workload, victim, self.cx.settings.mode, is_requested, now)
         };
 
         let refusal = self.refusal(hold, &awaited);
-        let blockers = Blockers {
-            unsupported: self.unsupported,
-            refusal: refusal.as_deref(),
-        };
-        let denial = Held::awaiting(
-            workload,
-            victim,
-            &awaited.summarized(),
-            blockers,
-            hold.spec.deadline,
-            now,
-        );
+        let report =
+            awaited
+                .summarized()
+                .report(workload, self.cx.unsupported(), refusal.as_deref());
         let status = HoldStatus {
             // If the replacement fails and the pod is replaced again, it gets another full removal.
             endpoint_removal_started_at: is_leaving.then(|| removal_start(hold, now)),
             ..hold
                 .status
-                .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
+                .waiting(report.reason, report.message, report.is_write_rejected, now)
         };
 
         OpenHold {
@@ -277,8 +261,8 @@ impl<'a> LifeCycle<'a> {
 
     /// Returns why the API server rejects the write that starts a replacement.
     fn refusal(&self, hold: &HoldView, awaited: &Awaited<'_>) -> Option<String> {
-        if let Some(why) = self.input.refused {
-            let write = match self.settings.mode {
+        if let Some(why) = self.cx.input.refused {
+            let write = match self.cx.settings.mode {
                 Mode::Detach => "detach the pod",
                 Mode::Restart => "restart the Deployment",
                 Mode::Scale => "add a surge replica",
@@ -289,12 +273,13 @@ impl<'a> LifeCycle<'a> {
         // A new leader has not seen the rejection yet, and keeps reporting the one in the hold until a write succeeds.
         let is_stored = hold.status.is_refused()
             && hold.status.reason == awaited.reason()
-            && !self.workload.has_detached_pod();
+            && !self.cx.workload.has_detached_pod();
         is_stored.then(|| hold.status.message.clone())
     }
 }
 
-/// Returns whether a replacement is on its way. Ending the hold would then discard that pod.
+/// Returns whether a replacement is on its way. Ending the hold would then discard that pod. A surge changes the
+/// user's replica count, so it does not outlast its drain.
 fn is_starting(open: &OpenHold<'_>) -> bool {
     let has_no_obstacle = matches!(open.awaited, Awaited::Rolling(pod) if pod.obstacle().is_none());
     has_no_obstacle && !last_pod::is_stalled(open.hold)

@@ -16,38 +16,20 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::detach::{desired_pods, is_still_replaced, superseded_by};
-use super::plan::{Input, Plan};
-use super::progress::later;
+use super::plan::{Context, Input, Plan};
 use super::situation::Workload;
 use super::{default_policy, do_not_disrupt, endpoint_removal};
 use crate::action::Action;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
-use crate::policy::Settings;
+use crate::time::{POLL_INTERVAL, PROPAGATION, STALL_WAIT, TICK, later};
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{HoldMark, PodView};
 
 /// Label of a held pod.
 pub const HELD_LABEL: &str = "belay.dev/held";
 
-/// The minimum time for which a pod keeps its marks after its handover has succeeded or failed. An eviction client
-/// retries within that time, and a PodDisruptionBudget observes the replacement. Returning the pod sooner would make
-/// its ReplicaSet delete the replacement.
-pub const LINGER: SignedDuration = SignedDuration::from_mins(1);
-
 /// How long a pod that `belay drain` detached can remain before it is overdue: twice the command's default timeout.
 const DRAIN_OVERDUE_SECONDS: i64 = 3600;
-
-/// The limits of the pause between Belay's eviction requests for a detached pod. It grows with the time since the release.
-const MIN_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(1);
-const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
-
-/// How long a rollout or a scale-down gets to delete a pod that was handed over. An earlier eviction would make the
-/// pod's ReplicaSet create another one.
-const CONTROLLER_WAIT: SignedDuration = SignedDuration::from_secs(4);
-
-/// How long a webhook replica can still deny the eviction of a released pod. A pod that returned to its Services for such
-/// a denial would stop just as proxies add it again.
-const WEBHOOK_LAG: SignedDuration = SignedDuration::from_secs(3);
 
 /// Marks the newly held pods that need it, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
@@ -58,17 +40,17 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
         .retain(|(_, victim)| !victim.is_some_and(PodView::is_drained));
     finish_released(&without_drained, plan);
 
-    let Some((workload, settings)) = input.protected_workload() else {
+    let Some(cx) = input.protected() else {
         return;
     };
     for (hold, victim) in input.holds.iter().copied() {
         let Some(victim) = victim.filter(|victim| !victim.terminating) else {
             continue;
         };
-        if victim.hold_mark.is_none() && needs_mark(workload, settings, hold, plan) {
+        if victim.hold_mark.is_none() && needs_mark(cx, hold, plan) {
             let mark = Action::MarkPod {
                 pod: victim.object(),
-                labels: default_policy::labels(workload.deployment, settings),
+                labels: default_policy::labels(cx.workload.deployment, cx.settings),
                 detach: None,
             };
             // This must precede the write that creates the replacement, but its failure must not prevent that write.
@@ -128,15 +110,15 @@ pub fn restore(
 
 /// Returns whether the pod must be marked without being detached. This is only done for a new hold, so that Belay
 /// does not fight with a client that removes the label.
-fn needs_mark(workload: &Workload<'_>, settings: &Settings, hold: &HoldView, plan: &Plan) -> bool {
-    if hold.status.phase != Phase::Pending || !settings.can_mark_pods() {
+fn needs_mark(cx: Context<'_>, hold: &HoldView, plan: &Plan) -> bool {
+    if hold.status.phase != Phase::Pending || !cx.settings.can_mark_pods() {
         return false;
     }
 
     let would_add_node = hold.spec.scale_up_exemption() == Some(ScaleUpExemption::ScaleUpDelay);
     // Detach marks a pod when it is its turn, which never comes if a rollout replaces the pod.
-    let affects_spread = workload.deployment.template.spread.is_some()
-        && (settings.mode != Mode::Detach || workload.is_outdated(&hold.spec));
+    let affects_spread = cx.workload.deployment.template.spread.is_some()
+        && (cx.settings.mode != Mode::Detach || cx.workload.is_outdated(&hold.spec));
     if !would_add_node && !affects_spread {
         return false;
     }
@@ -154,33 +136,27 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         return vec![unmark(victim)];
     };
 
-    // If its ReplicaSet was scaled to zero or deleted, returning the pod gets it deleted like that set's other pods.
-    let is_unwanted = victim.is_detached() && desired_pods(workload, victim) == 0;
-    let marked_until = marked_until(hold, released_at);
-    let is_over =
-        input.now >= marked_until && !awaits_node_termination(input, workload, hold, victim);
-    if is_over || is_unwanted || !victim.is_active() {
-        return restore(
-            Some(workload),
-            victim,
-            hold.spec.grace_period_seconds,
-            input.now,
-        );
-    }
-    if input.now < marked_until {
-        plan.wake(marked_until);
-    }
-
     let released = ReleasedPod {
         workload,
         hold,
         pod: victim,
         released_at,
+        node_deadline: workload.final_deadline(&hold.spec),
         can_evict: input
-            .protection
-            .is_some_and(|protection| protection.settings.can_evict_pods()),
+            .protected()
+            .is_some_and(|cx| cx.settings.can_evict_pods()),
         now: input.now,
     };
+
+    // If its ReplicaSet was scaled to zero or deleted, returning the pod gets it deleted like that set's other pods.
+    let is_unwanted = victim.is_detached() && desired_pods(workload, victim) == 0;
+    let stays = input.protection.is_some() && released.awaits_node_termination();
+    let is_over = plan.is_due(marked_until(hold, released_at), input.now) && !stays;
+    if is_over || is_unwanted || !victim.is_active() {
+        let grace_period = hold.spec.grace_period_seconds;
+        return restore(Some(workload), victim, grace_period, input.now);
+    }
+
     let write = if victim.is_detached() {
         released.finish_detached(plan)
     } else if released.has_lease() {
@@ -189,7 +165,9 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         None
     };
 
-    if matches!(write, Some(Action::EvictPod { .. })) && released.time_since_release() < WEBHOOK_LAG
+    // A webhook replica can still deny the eviction. A pod that returned to its Services for such a denial would stop just
+    // as proxies add it again.
+    if matches!(write, Some(Action::EvictPod { .. })) && released.time_since_release() < PROPAGATION
     {
         return Vec::from_iter(write);
     }
@@ -200,31 +178,18 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         .collect()
 }
 
-/// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier. While its
-/// ReplicaSet scales, it is unknown whether the pod is replaced.
-fn awaits_node_termination(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    hold: &HoldView,
-    victim: &PodView,
-) -> bool {
-    input.protection.is_some()
-        && victim.is_detached()
-        && workload.final_deadline(&hold.spec).is_some()
-        && (workload.may_be_scaled_down(victim) || is_still_replaced(workload, victim, input.now))
-}
-
 /// Returns the write that removes the pod's marks, and returns a detached pod to its ReplicaSet.
 fn unmark(pod: &PodView) -> Action {
     Action::UnmarkPod { pod: pod.object() }
 }
 
-/// Returns until when a released pod keeps its marks.
+/// Returns until when a released pod keeps its marks. Returning the pod before its client has retried, and its budget has
+/// observed the replacement, would make its ReplicaSet delete the replacement.
 fn marked_until(hold: &HoldView, released_at: Timestamp) -> Timestamp {
     match hold.status.outcome {
         // Returning a pod that was handed over would discard an available replacement.
-        Some(Outcome::HandedOver) => later(released_at, LINGER).max(hold.spec.deadline),
-        Some(outcome) if outcome.is_failure() => later(released_at, LINGER),
+        Some(Outcome::HandedOver) => later(released_at, STALL_WAIT).max(hold.spec.deadline),
+        Some(outcome) if outcome.is_failure() => later(released_at, STALL_WAIT),
         // No eviction is expected.
         _ => Timestamp::MIN,
     }
@@ -236,12 +201,22 @@ struct ReleasedPod<'a> {
     hold: &'a HoldView,
     pod: &'a PodView,
     released_at: Timestamp,
+    node_deadline: Option<Timestamp>,
     /// Whether the configuration lets Belay evict pods.
     can_evict: bool,
     now: Timestamp,
 }
 
 impl ReleasedPod<'_> {
+    /// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier. While its
+    /// ReplicaSet scales, it is unknown whether the pod is replaced.
+    fn awaits_node_termination(&self) -> bool {
+        let Self { workload, pod, .. } = self;
+        pod.is_detached()
+            && self.node_deadline.is_some()
+            && (workload.may_be_scaled_down(pod) || is_still_replaced(workload, pod, self.now))
+    }
+
     /// Returns the next write for a detached pod, which can also have a lease.
     fn finish_detached(&self, plan: &mut Plan) -> Option<Action> {
         if self.lacks_replacement() {
@@ -267,7 +242,8 @@ impl ReleasedPod<'_> {
     /// Returns the next write for a pod that has a lease, and that its ReplicaSet still controls.
     fn finish_leased(&self, plan: &mut Plan) -> Option<Action> {
         self.schedule_retry(plan);
-        if self.is_handed_over() && self.time_since_release() < CONTROLLER_WAIT {
+        // A rollout or a scale-down may delete the pod. An earlier eviction would make its ReplicaSet create another one.
+        if self.is_handed_over() && self.time_since_release() < PROPAGATION + TICK {
             return None;
         }
         Some(self.evict_or_end_lease())
@@ -282,10 +258,9 @@ impl ReleasedPod<'_> {
         }
     }
 
+    /// The pause between Belay's eviction requests grows with the time since the release.
     fn schedule_retry(&self, plan: &mut Plan) {
-        let pause = self
-            .time_since_release()
-            .clamp(MIN_EVICTION_RETRY, MAX_EVICTION_RETRY);
+        let pause = self.time_since_release().clamp(TICK, POLL_INTERVAL);
         plan.wake(later(self.now, pause));
     }
 
@@ -297,13 +272,8 @@ impl ReleasedPod<'_> {
         self.hold.status.outcome == Some(Outcome::HandedOver)
     }
 
-    fn has_node_deadline(&self) -> bool {
-        self.workload.final_deadline(&self.hold.spec).is_some()
-    }
-
     fn is_node_terminating(&self) -> bool {
-        self.workload
-            .final_deadline(&self.hold.spec)
+        self.node_deadline
             .is_some_and(|deadline| deadline <= self.now)
     }
 
@@ -329,7 +299,7 @@ impl ReleasedPod<'_> {
     fn would_karpenter_evict(&self) -> bool {
         let is_known_client = evictors::recognize(&self.hold.spec.evictor) == Some(&KARPENTER);
         self.workload.is_drained_by_karpenter(self.pod)
-            && (is_known_client || self.is_handed_over() || self.has_node_deadline())
+            && (is_known_client || self.is_handed_over() || self.node_deadline.is_some())
     }
 
     fn has_lease(&self) -> bool {
@@ -359,7 +329,7 @@ pub fn is_overdue(
         && hold.is_none_or(|hold| {
             let deadline =
                 node_deadline.map_or(hold.spec.deadline, |at| at.max(hold.spec.deadline));
-            now.duration_since(deadline) > LINGER
+            now.duration_since(deadline) > STALL_WAIT
         })
 }
 

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::plan::Input;
+use super::plan::{Context, Input};
 use super::situation::Workload;
 use super::{dry_run, proactive};
 use crate::action::Action;
@@ -47,46 +47,39 @@ fn stored_choice<'h>(
 }
 
 /// Like [`current`], but `Auto` takes its second method if the dry run of the first one was rejected.
-pub(super) fn choose<'a>(input: &Input<'a>) -> Option<Cow<'a, Protection>> {
+pub(super) fn choose<'a>(input: &'a Input<'a>) -> Option<Cow<'a, Protection>> {
     let protection = input.protection?;
-    let Some(workload) = input.workload else {
+    let Some(cx) = input.protected() else {
         return Some(Cow::Borrowed(protection));
     };
 
-    let is_rejected = input
-        .preflight
-        .is_some_and(|preflight| preflight.is_first_write_rejected);
-    if is_rejected && let Some(mode) = alternative(input, workload, &protection.settings) {
+    let is_rejected = input.preflight.is_some_and(|it| it.is_first_write_rejected);
+    if is_rejected && let Some(mode) = alternative(cx) {
         let mut changed = protection.clone();
         changed.settings.mode = mode;
         changed.settings.auto_reason = Some(AutoReason::WriteRejected);
         return Some(Cow::Owned(changed));
     }
-    Some(current(workload, protection, input.open_holds()))
+    Some(current(cx.workload, protection, input.open_holds()))
 }
 
 /// Returns the write whose dry run decides between two methods, if `Auto` has yet to choose.
-pub(super) fn write_to_try(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-) -> Option<Action> {
-    alternative(input, workload, settings)?;
-    dry_run::first_write(workload, settings, settings.mode, input.now)
+pub(super) fn write_to_try(cx: Context<'_>) -> Option<Action> {
+    alternative(cx)?;
+    dry_run::first_write(cx.workload, cx.settings, cx.settings.mode, cx.now)
 }
 
 /// Returns the second method of `Auto`, if it has not chosen yet.
-fn alternative(input: &Input<'_>, workload: &Workload<'_>, settings: &Settings) -> Option<Mode> {
-    let has_chosen =
-        workload.has_detached_pod() || stored_choice(settings, input.open_holds()).is_some();
-    let needs_detach = input.holds.iter().any(|(hold, victim)| {
-        is_unrequested(hold)
-            && victim.is_some_and(|pod| proactive::requires_detach(settings, pod, input.now))
+fn alternative(cx: Context<'_>) -> Option<Mode> {
+    let has_chosen = cx.workload.has_detached_pod()
+        || stored_choice(cx.settings, cx.input.open_holds()).is_some();
+    let needs_detach = cx.input.holds.iter().any(|(hold, victim)| {
+        is_unrequested(hold) && victim.is_some_and(|pod| proactive::requires_detach(cx, pod))
     });
     if has_chosen || needs_detach {
         return None;
     }
-    dry_run::methods(workload, settings).get(1).copied()
+    dry_run::methods(cx.workload, cx.settings).get(1).copied()
 }
 
 /// Sets the method and its reason in the status of an open hold.

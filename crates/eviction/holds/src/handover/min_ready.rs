@@ -8,11 +8,12 @@
 //! raises `spec.minReadySeconds` until the hold is released. A label stores the original value, because `kubectl rollout
 //! undo` replaces a Deployment's annotations but keeps its labels.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::Workload;
 use super::plan::{Input, Plan};
 use crate::action::Action;
+use crate::time::{PROPAGATION, SKEW, later};
 use crate::view::hold::HoldView;
 use crate::view::{DeploymentView, Strategy};
 
@@ -21,7 +22,7 @@ pub const MIN_READY_LABEL: &str = "belay.dev/min-ready-seconds";
 
 /// How long a replacement must be ready before a pod without a `preStop` hook is removed. Ready times are truncated to
 /// seconds, so this leaves at least one second for the sync that adds the replacement, and one for the proxy to be idle.
-pub const PROPAGATION_SECONDS: i32 = 3;
+pub const PROPAGATION_SECONDS: i32 = PROPAGATION.as_secs() as i32;
 
 /// Returns how long a replacement pod must be ready before the old pod is removed.
 pub(super) fn required_seconds(workload: &Workload<'_>) -> i32 {
@@ -38,14 +39,7 @@ fn propagation_seconds(deployment: &DeploymentView) -> i32 {
 /// Returns whether the hold's deadline leaves time for the delay, and schedules a reconcile for when it no longer does.
 /// The delay must not make a hold expire whose replacement became ready in time.
 pub(super) fn has_time_to_wait(hold: &HoldView, now: Timestamp, plan: &mut Plan) -> bool {
-    const MARGIN: SignedDuration = SignedDuration::from_secs(2);
-
-    let until = hold.spec.deadline.saturating_sub(MARGIN).unwrap_or(now);
-    if now < until {
-        plan.wake(until);
-        return true;
-    }
-    false
+    !plan.is_due(later(hold.spec.deadline, -SKEW), now)
 }
 
 /// Schedules a reconcile for when the next pod passes `minReadySeconds` or the delay, which causes no watch event.
@@ -98,7 +92,6 @@ pub(super) fn restore(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Pla
         plan.add(vec![Action::RestoreMinReady {
             deployment: deployment.object(),
             seconds: restored(deployment.min_ready_seconds, label),
-            field_manager: None,
         }]);
     }
 }

@@ -1,10 +1,9 @@
 //! The interface between a hold's life cycle and the methods.
 
 use super::awaited::Awaited;
-use super::hold_status::update_waiting_status;
+use super::hold_status::held_events;
 use super::plan::Plan;
-use super::situation::Workload;
-use crate::action::Action;
+use crate::action::{Action, Event};
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
 
@@ -14,7 +13,9 @@ pub(super) trait Method<'a> {
     fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, plan: &mut Plan) -> Stage;
 
     /// Returns whether the method has removed the hold's pod, which no longer runs.
-    fn has_removed(&self, hold: &HoldView) -> bool;
+    fn has_removed(&self, _hold: &HoldView) -> bool {
+        false
+    }
 
     /// Returns the write that must take back a failed handover before the pod's eviction, if there is one.
     fn undo(&self, _pod: &PodView) -> Option<Action> {
@@ -29,8 +30,7 @@ pub(super) trait Method<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Unfinished,
-    /// Like `Unfinished`, but the method decides when the drain is abandoned.
-    InSurge,
+
     /// The pod is replaced, but is still leaving its Services.
     LeavingServices,
     /// The handover has ended with this outcome and message.
@@ -48,20 +48,26 @@ pub(super) struct OpenHold<'a> {
 }
 
 impl OpenHold<'_> {
-    /// Returns the actions that store the status, if it has changed.
-    pub(super) fn update(&self, workload: &Workload<'_>) -> Vec<Action> {
-        update_waiting_status(workload.deployment, self.hold, self.status.clone())
+    /// Returns the actions that store the status and report it, if it has changed.
+    pub(super) fn update(&self) -> Vec<Action> {
+        if self.status == self.hold.status {
+            return Vec::new();
+        }
+        self.confirm()
     }
 
     /// Like [`Self::update`], but always writes. The `resourceVersion` precondition then stops a controller with a stale
     /// hold before it starts a replacement.
-    pub(super) fn confirm(&self, workload: &Workload<'_>) -> Vec<Action> {
-        let mut steps = self.update(workload);
-        if steps.is_empty() {
-            steps.push(Action::UpdateHold {
-                hold: self.hold.object(),
-                status: self.status.clone(),
-            });
+    pub(super) fn confirm(&self) -> Vec<Action> {
+        let Self { hold, status, .. } = self;
+        let mut steps = vec![Action::update(hold, status.clone())];
+        steps.extend(held_events(hold));
+
+        if status.is_blocked() && !hold.status.is_blocked() {
+            let pod = &hold.spec.victim_name;
+            let note = format!("Handover of pod {pod} is blocked: {}", status.message);
+            let event = Event::for_hold(hold, "HandoverBlocked", "Hold", note);
+            steps.push(Action::Event(event.warning()));
         }
         steps
     }

@@ -2,28 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use jiff::SignedDuration;
-
-use super::plan::{Input, OutlookQuery, Plan};
-use super::progress::later;
+use super::plan::{Context, OutlookQuery, Plan};
 use super::scale;
 use super::situation::Workload;
+use crate::time::{POLL_INTERVAL, later};
 use crate::view::hold::HoldView;
 use crate::view::{PodPhase, PodView};
 
-/// How often an outlook is read again, because Events and budgets are not watched.
-const INTERVAL: SignedDuration = SignedDuration::from_secs(15);
-
-/// Requests [`Input::outlook`] for a hold unless it is known or requested, and schedules the next read.
-pub(super) fn request(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    hold: &HoldView,
-    victim: &PodView,
-    plan: &mut Plan,
-) {
-    plan.wake(later(input.now, INTERVAL));
-    if input.outlook.is_some() || plan.needs_outlook.is_some() {
+/// Requests [`super::plan::Input::outlook`] for a hold unless it is known or requested, and schedules the next read.
+pub(super) fn request(cx: Context<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) {
+    let workload = cx.workload;
+    plan.wake(later(cx.now, POLL_INTERVAL));
+    if cx.input.outlook.is_some() || plan.needs_outlook.is_some() {
         return;
     }
 

@@ -7,9 +7,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::Workload;
 use super::live::LivePod;
 use crate::action::Action;
-use crate::policy::{Protection, Settings};
+use crate::policy::{Protection, Settings, Unsupported};
+use crate::time::{COMPONENT_WAIT, STALL_WAIT, earlier};
 use crate::view::hold::{HoldStatus, HoldView};
-use crate::view::{ObjectRef, PodView, STALL_WAIT};
+use crate::view::{ObjectRef, PodView};
 use crate::{drain, history};
 
 /// The input of one reconcile.
@@ -44,11 +45,14 @@ impl<'a> Input<'a> {
             .filter(|hold| !hold.status.phase.is_released())
     }
 
-    /// Returns the workload and its policy's settings, unless the workload was deleted or is no longer protected.
-    pub(super) fn protected_workload(&self) -> Option<(&'a Workload<'a>, &'a Settings)> {
-        let workload = self.workload?;
-        let protection = self.protection?;
-        Some((workload, &protection.settings))
+    /// Returns `None` if the workload was deleted or is no longer protected.
+    pub(super) fn protected(&'a self) -> Option<Context<'a>> {
+        Some(Context {
+            input: self,
+            workload: self.workload?,
+            settings: &self.protection?.settings,
+            now: self.now,
+        })
     }
 
     /// Returns the hold's workload, unless it was deleted. A Deployment with the same name but a different UID is a
@@ -56,6 +60,22 @@ impl<'a> Input<'a> {
     pub(super) fn workload_of(&self, hold: &HoldView) -> Option<&'a Workload<'a>> {
         self.workload
             .filter(|workload| workload.deployment.uid == hold.spec.workload.uid)
+    }
+}
+
+/// The input of a reconcile whose workload exists and is protected.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) input: &'a Input<'a>,
+    pub(super) workload: &'a Workload<'a>,
+    pub(super) settings: &'a Settings,
+    pub(super) now: Timestamp,
+}
+
+impl Context<'_> {
+    /// Returns why no handover can start now.
+    pub(super) fn unsupported(self) -> Option<Unsupported> {
+        self.workload.supported(self.settings).err()
     }
 }
 
@@ -78,7 +98,7 @@ impl Default for HandoverRules {
             history_ttl: history::CACHED_FOR,
             abandon_after: drain::DEFAULT_ABANDON_AFTER,
             // Cluster Autoscaler sets and clears its soft taint in each of its loops, every ten seconds.
-            signal_stability: SignedDuration::from_secs(30),
+            signal_stability: COMPONENT_WAIT,
             soft_signals: false,
         }
     }
@@ -89,6 +109,8 @@ impl Default for HandoverRules {
 pub struct Plan {
     /// Independent sequences of actions. Each runs in order and stops at its first failure.
     pub sequences: Vec<Vec<Action>>,
+    /// The field manager of the writes to the workload's spec or its autoscaler's. `None` uses Belay's default.
+    pub field_manager: Option<String>,
     /// When to reconcile again if nothing changes earlier.
     pub wake_at: Option<Timestamp>,
     /// Whether [`Input::live`] is required to make further progress.
@@ -208,7 +230,15 @@ impl Plan {
 
     /// Schedules the next reconcile for no later than `at`.
     pub(super) fn wake(&mut self, at: Timestamp) {
-        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+        self.wake_at = earlier(self.wake_at, Some(at));
+    }
+
+    /// Returns whether `time` has come. If not, schedules a reconcile for it.
+    pub(super) fn is_due(&mut self, time: Timestamp, now: Timestamp) -> bool {
+        if now < time {
+            self.wake(time);
+        }
+        now >= time
     }
 
     /// Returns whether the plan changes the workload's spec or its autoscaler's. Another write would then conflict.
@@ -233,10 +263,14 @@ impl Plan {
 
     /// Returns the status that the hold has after this plan.
     pub(super) fn status_of<'a>(&'a self, hold: &'a HoldView) -> &'a HoldStatus {
-        self.actions()
-            .rev()
-            .find_map(|action| status_update(action, hold))
-            .unwrap_or(&hold.status)
+        let mut updates = self.actions().filter_map(|action| match action {
+            Action::UpdateHold {
+                hold: target,
+                status,
+            } if target.uid == hold.uid => Some(status),
+            _ => None,
+        });
+        updates.next_back().unwrap_or(&hold.status)
     }
 
     /// Adds a sequence unless it is empty.
@@ -244,16 +278,5 @@ impl Plan {
         if !sequence.is_empty() {
             self.sequences.push(sequence);
         }
-    }
-}
-
-/// Returns the status that `action` writes, if it updates this hold.
-fn status_update<'a>(action: &'a Action, hold: &HoldView) -> Option<&'a HoldStatus> {
-    match action {
-        Action::UpdateHold {
-            hold: target,
-            status,
-        } if target.uid == hold.uid => Some(status),
-        _ => None,
     }
 }

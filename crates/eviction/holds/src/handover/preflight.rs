@@ -1,15 +1,15 @@
 //! The checks that a handover does no harm, above all before it starts. They need facts that are not cached.
 
-use super::plan::{Input, PreflightQuery};
+use super::plan::{Context, Input, PreflightQuery};
 use super::situation::Workload;
 use super::{churn, method, proactive};
-use crate::policy::Settings;
 use crate::view::hold::HoldView;
 use crate::view::{PodView, Strategy};
 
 /// Returns what must be read before the open holds can be decided, or `None` if that is known or nothing is needed.
 pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
-    let (workload, settings) = input.protected_workload()?;
+    let cx = input.protected()?;
+    let workload = cx.workload;
     if input.preflight.is_some() || input.open_holds().next().is_none() {
         return None;
     }
@@ -25,10 +25,10 @@ pub(super) fn query(input: &Input<'_>) -> Option<PreflightQuery> {
     let has_grown = has_begun && workload.active_pods().count() > replicas + 1;
 
     let query = PreflightQuery {
-        first_write: method::write_to_try(input, workload, settings),
+        first_write: method::write_to_try(cx),
         quota_sample: sample.map(|pod| pod.name.to_string()),
         checks_members: workload.must_do_no_harm() && has_grown,
-        needs_karpenter_version: churn::needs_karpenter_version(input, workload, settings),
+        needs_karpenter_version: churn::needs_karpenter_version(cx),
     };
     (query != PreflightQuery::default()).then_some(query)
 }
@@ -55,22 +55,15 @@ pub fn quota_sample<'a>(workload: &Workload<'a>) -> Option<&'a PodView> {
 }
 
 /// Returns the harm that starting this handover would do.
-pub(super) fn harm(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-    hold: &HoldView,
-    victim: &PodView,
-) -> Option<String> {
-    let quota_rejection = input
-        .preflight
-        .and_then(|preflight| preflight.quota_rejection.as_ref());
-    if let Some(why) = quota_rejection {
+pub(super) fn harm(cx: Context<'_>, hold: &HoldView, victim: &PodView) -> Option<String> {
+    if let Some(preflight) = cx.input.preflight
+        && let Some(why) = &preflight.quota_rejection
+    {
         return Some(format!(
             "a replacement would take the quota that other pods need; raise the quota by one pod: {why}"
         ));
     }
-    churn::reason_to_skip(input, workload, settings, hold, victim)
+    churn::reason_to_skip(cx, hold, victim)
 }
 
 /// Returns the harm that the extra pods of a handover and a rollout do together.

@@ -20,35 +20,31 @@ use std::ops::ControlFlow;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::plan::{Input, Plan};
-use super::progress::later;
-use super::{Situation, Workload, default_policy, situation};
-use crate::action::{Action, Event, Reference};
+use super::plan::{Context, Plan};
+use super::{Workload, default_policy, restart};
+use crate::action::{Action, Event};
 use crate::answer::format_time;
 use crate::drain::is_unrequested;
 use crate::node_removal::NodeRemoval;
-use crate::policy::{Mode, Settings, Trigger};
+use crate::policy::{Mode, Trigger};
+use crate::time::later;
 use crate::view::hold::{HoldSpec, HoldTrigger, HoldView, Outcome, Phase, deadline};
 use crate::view::{PodView, Strategy};
 
 /// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the
 /// rest of the workload is reconciled after the deletion.
-pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> ControlFlow<()> {
-    let Some((workload, settings)) = input.protected_workload() else {
-        return ControlFlow::Continue(());
-    };
-
-    for (hold, victim) in input.holds.iter().copied() {
-        if should_withdraw(input, workload, settings, hold, victim) {
-            plan.add(withdraw(input, workload, settings, hold));
+pub(super) fn start_proactive_handovers(cx: Context<'_>, plan: &mut Plan) -> ControlFlow<()> {
+    for (hold, victim) in cx.input.holds.iter().copied() {
+        if should_withdraw(cx, hold, victim, plan) {
+            plan.add(withdraw(cx, hold));
         }
     }
     if !plan.sequences.is_empty() {
         return ControlFlow::Break(());
     }
 
-    if workload.supported(settings).is_ok() {
-        plan_proactive_holds(input, workload, settings, plan);
+    if cx.unsupported().is_none() {
+        plan_proactive_holds(cx, plan);
     }
     ControlFlow::Continue(())
 }
@@ -58,18 +54,13 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
 /// A restart cannot be undone, so a soft signal never triggers one. A cordon alone is ignored with strategy `Recreate`,
 /// which stops the only pod, because users also cordon nodes that they do not intend to drain. Belay's own taint is
 /// ignored, because the command can still be withdrawn, and its new nodes may not be ready for the replacement pod.
-fn effective_removal<'a>(
-    input: &Input<'_>,
-    workload: &Workload<'a>,
-    settings: &Settings,
-    node: &str,
-) -> Option<&'a NodeRemoval> {
-    let removal = workload.node_removals.get(node)?;
+fn effective_removal<'a>(cx: Context<'a>, node: &str) -> Option<&'a NodeRemoval> {
+    let removal = cx.workload.node_removals.get(node)?;
 
-    let is_recreate = workload.deployment.strategy == Strategy::Recreate;
-    let is_trigger =
-        settings.trigger == Trigger::OnNodeRemoval || (removal.until().is_some() && !is_recreate);
-    let accepts_soft_signals = settings.mode == Mode::Scale && input.rules.soft_signals;
+    let is_recreate = cx.workload.deployment.strategy == Strategy::Recreate;
+    let is_trigger = cx.settings.trigger == Trigger::OnNodeRemoval
+        || (removal.until().is_some() && !is_recreate);
+    let accepts_soft_signals = cx.settings.mode == Mode::Scale && cx.input.rules.soft_signals;
     let is_ignored = !is_trigger
         || removal.is_own_command()
         || (removal.only_cordoned && is_recreate)
@@ -81,67 +72,56 @@ fn effective_removal<'a>(
 }
 
 /// Returns whether this node's removal signals trigger a proactive handover of the workload.
-pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
-    let Some((workload, settings)) = input.protected_workload() else {
-        return false;
-    };
-    effective_removal(input, workload, settings, node).is_some()
+pub(super) fn is_triggered_by_node(cx: Context<'_>, node: &str) -> bool {
+    effective_removal(cx, node).is_some()
 }
 
 /// Returns whether only a node's deadline starts the handover, and the method must not remove the pod because of its
 /// `do-not-disrupt`. Only Detach leaves the removal to Karpenter.
-pub(super) fn requires_detach(settings: &Settings, pod: &PodView, now: Timestamp) -> bool {
-    settings.trigger != Trigger::OnNodeRemoval && pod.active_other_end(now).is_some()
+pub(super) fn requires_detach(cx: Context<'_>, pod: &PodView) -> bool {
+    cx.settings.trigger != Trigger::OnNodeRemoval && pod.active_other_end(cx.now).is_some()
 }
 
 /// Creates holds for the pods that need a handover, once their node's removal signal is stable or sets a deadline.
 /// Creates none after the node's deadline. A [failed attempt](is_failed_proactive_hold) blocks those on nodes without one.
-fn plan_proactive_holds(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-    plan: &mut Plan,
-) {
-    let has_failed_attempt = input
+fn plan_proactive_holds(cx: Context<'_>, plan: &mut Plan) {
+    let has_failed_attempt = cx
+        .input
         .holds
         .iter()
         .any(|(hold, victim)| is_failed_proactive_hold(hold) && !outlived_drain(hold, *victim));
 
-    let mut pods = workload.pods.clone();
+    let mut pods = cx.workload.pods.clone();
     pods.sort_by_key(|pod| &pod.name);
 
     for pod in pods {
         let Some(node) = pod.node.as_deref() else {
             continue;
         };
-        let Some(removal) = effective_removal(input, workload, settings, node) else {
+        let Some(removal) = effective_removal(cx, node) else {
             continue;
         };
-        let node_deadline = workload.node_deadline(node);
+        let node_deadline = cx.workload.node_deadline(node);
         if (has_failed_attempt && node_deadline.is_none())
-            || !needs_handover(input, workload, pod, settings.mode)
-            || has_replacement_landed_on(input, node, pod)
-            || default_policy::exemption(workload, settings, pod, input.now).is_some()
+            || !needs_handover(cx, pod)
+            || has_replacement_landed_on(cx, node, pod)
+            || default_policy::exemption(cx.workload, cx.settings, pod, cx.now).is_some()
         {
             continue;
         }
-        if settings.mode != Mode::Detach && requires_detach(settings, pod, input.now) {
+        if cx.settings.mode != Mode::Detach && requires_detach(cx, pod) {
             continue;
         }
 
-        let start_at = start_time(input, settings, removal, node_deadline);
-        if input.now < start_at {
-            plan.wake(start_at);
+        if !plan.is_due(start_time(cx, removal, node_deadline), cx.now) {
             continue;
         }
 
-        let timeout = deadline(input.now, settings.readiness_deadline_seconds);
+        let timeout = deadline(cx.now, cx.settings.readiness_deadline_seconds);
         let deadline = node_deadline.map_or(timeout, |until| until.min(timeout));
-        if input.now < deadline {
-            let mut steps = delete_earlier_holds(input, pod);
-            steps.extend(create_proactive_hold(
-                input, workload, pod, node, removal, deadline,
-            ));
+        if cx.now < deadline {
+            let mut steps = delete_earlier_holds(cx, pod);
+            steps.extend(create_proactive_hold(cx, pod, removal, deadline));
             plan.add(steps);
         }
     }
@@ -149,40 +129,37 @@ fn plan_proactive_holds(
 
 /// Returns when a removal signal starts a handover.
 fn start_time(
-    input: &Input<'_>,
-    settings: &Settings,
+    cx: Context<'_>,
     removal: &NodeRemoval,
     node_deadline: Option<Timestamp>,
 ) -> Timestamp {
     match node_deadline {
-        None => later(removal.since, input.rules.signal_stability),
+        None => later(removal.since, cx.input.rules.signal_stability),
         // With a deadline, there is no time to wait for the signal to stabilize.
-        Some(_) if settings.trigger == Trigger::OnNodeRemoval => removal.since,
+        Some(_) if cx.settings.trigger == Trigger::OnNodeRemoval => removal.since,
         // The pod remains for as long as its handover still gets the whole timeout.
         Some(deadline) => {
-            let timeout = SignedDuration::from_secs(settings.readiness_deadline_seconds.into());
-            deadline.saturating_sub(timeout).unwrap_or(Timestamp::MIN)
+            let timeout = SignedDuration::from_secs(cx.settings.readiness_deadline_seconds.into());
+            later(deadline, -timeout)
         }
     }
 }
 
 /// Returns whether the handover of another pod than `pod` started on `node`, and its replacement is there too.
-fn has_replacement_landed_on(input: &Input<'_>, node: &str, pod: &PodView) -> bool {
-    input.holds.iter().any(|(hold, _)| {
+fn has_replacement_landed_on(cx: Context<'_>, node: &str, pod: &PodView) -> bool {
+    cx.input.holds.iter().any(|(hold, _)| {
         hold.spec.victim_node == node
             && hold.spec.victim_uid != *pod.uid
-            && landed_on_victim_node(input, hold)
+            && landed_on_victim_node(cx, hold)
     })
 }
 
-fn delete_earlier_holds(input: &Input<'_>, pod: &PodView) -> Vec<Action> {
-    input
+fn delete_earlier_holds(cx: Context<'_>, pod: &PodView) -> Vec<Action> {
+    cx.input
         .holds
         .iter()
         .filter(|(hold, _)| hold.spec.victim_uid == *pod.uid)
-        .map(|(hold, _)| Action::DeleteHold {
-            hold: hold.object(),
-        })
+        .map(|(hold, _)| Action::delete(hold))
         .collect()
 }
 
@@ -207,13 +184,10 @@ fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
 ///
 /// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
 /// this, so it is not deleted in the meantime.
-pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool {
-    let Some((workload, settings)) = input.protected_workload() else {
-        return false;
-    };
-    let restarts_proactively = settings.mode == Mode::Restart
-        && (settings.trigger == Trigger::OnNodeRemoval
-            || is_triggered_by_node(input, &hold.spec.victim_node));
+pub(super) fn landed_on_victim_node(cx: Context<'_>, hold: &HoldView) -> bool {
+    let restarts_proactively = cx.settings.mode == Mode::Restart
+        && (cx.settings.trigger == Trigger::OnNodeRemoval
+            || is_triggered_by_node(cx, &hold.spec.victim_node));
     let is_replacement_on_same_node = |pod: &PodView| {
         pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid
     };
@@ -221,29 +195,27 @@ pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool 
     restarts_proactively
         && hold.status.outcome == Some(Outcome::HandedOver)
         && hold.status.node_removal_canceled_at.is_none()
-        && workload.active_pods().any(is_replacement_on_same_node)
+        && cx.workload.active_pods().any(is_replacement_on_same_node)
 }
 
 /// Returns whether the pod is serving, has no busy hints, and has neither a handover nor a replacement yet.
-fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
+fn needs_handover(cx: Context<'_>, pod: &PodView) -> bool {
     // A busy pod is evicted when its busy rule allows it.
     let serves = pod.ready_since.is_some() && pod.is_active() && !pod.has_busy_hints;
-    let has_hold = input
-        .holds
-        .iter()
-        .any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
+    let has_hold =
+        cx.input.holds.iter().any(|(hold, victim)| {
+            hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim)
+        });
     if !serves || has_hold {
         return false;
     }
 
-    match mode {
-        Mode::Restart => !matches!(
-            situation(workload, pod, input.now),
-            Situation::Served { .. }
-        ),
+    match cx.settings.mode {
+        Mode::Restart => restart::served_by(cx.workload, pod, cx.now).is_none(),
         Mode::Scale => true,
         // If a replacement is on the held pod's node, no other node fits it. Its own replacement would be there too.
-        Mode::Detach => !input
+        Mode::Detach => !cx
+            .input
             .open_holds()
             .any(|hold| is_replacement_on_victim_node(pod, hold)),
     }
@@ -254,64 +226,69 @@ fn is_replacement_on_victim_node(pod: &PodView, hold: &HoldView) -> bool {
 }
 
 fn create_proactive_hold(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
+    cx: Context<'_>,
     pod: &PodView,
-    node: &str,
     removal: &NodeRemoval,
     deadline: Timestamp,
 ) -> Vec<Action> {
-    let deployment = workload.deployment;
+    let deployment = cx.workload.deployment;
     let spec = HoldSpec {
         tainted_by: removal.tainted_by,
         trigger: HoldTrigger::NodeRemoval,
-        ..HoldSpec::for_handover(deployment, pod, input.now, deadline)
+        ..HoldSpec::for_handover(deployment, pod, cx.now, deadline)
     };
 
     let message = format!(
-        "Node {node} is being removed ({}): starting the handover of pod {} before it is evicted; the hold ends by {} \
+        "Node {} is being removed ({}): starting the handover of pod {} before it is evicted; the hold ends by {} \
          at the latest",
+        spec.victim_node,
         removal.by,
         pod.name,
-        format_time(deadline, input.now)
+        format_time(deadline, cx.now)
     );
-    let started_event = event(workload, &spec, "NodeAboutToGo", "Hold", message);
+    let event = cx.workload.event("NodeAboutToGo", "Hold", message);
 
     vec![
         Action::CreateHold {
             namespace: deployment.namespace.clone(),
             spec,
         },
-        started_event,
+        Action::Event(event.about_pod(&pod.name, &pod.uid)),
     ]
 }
 
-/// Returns whether a proactive hold should be deleted. This requires that no eviction was requested, and that either
-/// the signal disappeared before the handover started or a Scale handover timed out.
+/// Returns whether a proactive hold should be deleted. This requires that no eviction was requested. Either a Scale
+/// handover has timed out, or the signal has disappeared and the handover has not started or is an abandoned surge.
 fn should_withdraw(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
+    cx: Context<'_>,
     hold: &HoldView,
     victim: Option<&PodView>,
+    plan: &mut Plan,
 ) -> bool {
-    let is_same_workload = hold.spec.workload.uid == workload.deployment.uid;
+    let is_same_workload = hold.spec.workload.uid == cx.workload.deployment.uid;
     let serves = victim.is_some_and(|victim| !victim.terminating);
     let awaits_request = is_unrequested(hold) && !hold.status.phase.is_released();
     if !is_same_workload || !serves || !awaits_request {
         return false;
     }
 
-    let is_signal_gone = !is_triggered_by_node(input, &hold.spec.victim_node);
-    is_scale_hold_expired(input, settings, hold) || (is_signal_gone && !has_begun(hold, workload))
+    if is_scale_hold_expired(cx, hold) {
+        return true;
+    }
+    if is_triggered_by_node(cx, &hold.spec.victim_node) {
+        return false;
+    }
+    let abandoned_at = later(hold.created_at, cx.input.rules.abandon_after);
+    !has_begun(hold, cx.workload)
+        || (cx.settings.mode == Mode::Scale && plan.is_due(abandoned_at, cx.now))
 }
 
 /// Returns whether a proactive Scale hold has reached its deadline.
 ///
 /// No client is waiting for its release, so the hold is recreated and the surge continues while the node is being
 /// removed. Restart handovers are not retried, because another restart would disrupt the workload too much.
-fn is_scale_hold_expired(input: &Input<'_>, settings: &Settings, hold: &HoldView) -> bool {
-    settings.mode == Mode::Scale && input.now >= hold.spec.deadline
+fn is_scale_hold_expired(cx: Context<'_>, hold: &HoldView) -> bool {
+    cx.settings.mode == Mode::Scale && cx.now >= hold.spec.deadline
 }
 
 /// Returns whether the handover has made changes that deleting the hold would not undo.
@@ -343,60 +320,20 @@ fn is_recorded_on_workload(hold: &HoldView, workload: &Workload<'_>) -> bool {
 }
 
 /// Deletes a hold for which [`should_withdraw`] is true, and reports the reason.
-fn withdraw(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
-    hold: &HoldView,
-) -> Vec<Action> {
-    if !is_scale_hold_expired(input, settings, hold) {
-        return cancel_handover(workload, hold);
-    }
-
-    let note = format!(
-        "No surge pod for pod {} was available by {}; the pod remains protected, and Belay retries the handover while \
-         its node is being removed",
-        hold.spec.victim_name,
-        format_time(hold.spec.deadline, input.now)
-    );
-    let postponed_event = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
-    vec![
-        Action::DeleteHold {
-            hold: hold.object(),
-        },
-        postponed_event,
-    ]
-}
-
-/// Deletes the hold of a pod whose node is no longer being removed.
-pub(super) fn cancel_handover(workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
-    let note = format!(
-        "Node {} is no longer being removed: canceled the handover of pod {}",
-        hold.spec.victim_node, hold.spec.victim_name
-    );
-    let canceled_event = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
-    vec![
-        Action::DeleteHold {
-            hold: hold.object(),
-        },
-        canceled_event,
-    ]
-}
-
-fn event(
-    workload: &Workload<'_>,
-    spec: &HoldSpec,
-    reason: &'static str,
-    action: &'static str,
-    note: String,
-) -> Action {
-    Action::Event(Event {
-        namespace: workload.deployment.namespace.clone(),
-        regarding: Reference::workload(workload.deployment),
-        related: Some(Reference::pod(&spec.victim_name, &spec.victim_uid)),
-        warning: false,
-        reason,
-        action,
-        note,
-    })
+fn withdraw(cx: Context<'_>, hold: &HoldView) -> Vec<Action> {
+    let pod = &hold.spec.victim_name;
+    let event = if is_scale_hold_expired(cx, hold) {
+        let note = format!(
+            "No surge pod for pod {pod} was available by {}; the pod remains protected, and Belay retries the handover \
+             while its node is being removed",
+            format_time(hold.spec.deadline, cx.now)
+        );
+        Event::for_hold(hold, "HandoverPutOff", "Withdraw", note)
+    } else {
+        let node = &hold.spec.victim_node;
+        let note =
+            format!("Node {node} is no longer being removed: canceled the handover of pod {pod}");
+        Event::for_hold(hold, "NodeStays", "Withdraw", note)
+    };
+    vec![Action::delete(hold), Action::Event(event)]
 }

@@ -10,11 +10,12 @@ use super::situation::Workload;
 use super::{default_policy, min_ready, startup};
 use crate::node_removal::NodeRemoval;
 use crate::policy::Settings;
-use crate::view::{PodPhase, PodView, STALL_WAIT, Starting};
+use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, STALL_WAIT, later};
+use crate::view::{PodPhase, PodView, Starting};
 
-/// How long a rejection must last. It covers one retry of Belay's write, and an admission webhook that restarts. With
-/// the client's next retry, the eviction is allowed after about 30 seconds.
-pub const REJECTED_WAIT: SignedDuration = SignedDuration::from_secs(25);
+/// How long a rejection must last. It covers one retry of Belay's write, and an admission webhook that restarts. The
+/// client's next retry then ends the wait.
+pub const REJECTED_WAIT: SignedDuration = COMPONENT_WAIT.saturating_sub(CLIENT_RETRY);
 
 /// How long a handover of the default policy can stand still while it prolongs the outage of a stranded pod.
 const STRANDED_WAIT: SignedDuration = SignedDuration::from_secs(15);
@@ -39,11 +40,6 @@ pub(super) struct Handover<'a> {
     pub(super) step_since: Timestamp,
     /// The workload has no other available pod that is not released.
     pub(super) is_last_pod: bool,
-}
-
-/// Adds a duration to a time. Returns `Timestamp::MAX` on overflow.
-pub(super) fn later(time: Timestamp, duration: SignedDuration) -> Timestamp {
-    time.saturating_add(duration).unwrap_or(Timestamp::MAX)
 }
 
 impl Handover<'_> {

@@ -18,13 +18,9 @@ use crate::view::hold::HoldView;
 
 /// Decides what to write for one workload.
 pub fn reconcile(stored: &Input<'_>) -> Plan {
-    // The consent and the method come first, because the deadlines depend on them.
-    let workload = stored
-        .workload
-        .map(|workload| workload.under(stored.protection));
+    // The method comes first, because the deadlines depend on it.
     let protection = method::choose(stored);
     let mut input = Input {
-        workload: workload.as_ref(),
         protection: protection.as_deref(),
         ..stored.clone()
     };
@@ -32,16 +28,19 @@ pub fn reconcile(stored: &Input<'_>) -> Plan {
     let holds = current_holds(&input);
     input.holds = oldest_first(&holds);
 
-    let mut plan = Plan::default();
-    if proactive::start_proactive_handovers(&input, &mut plan).is_break() {
+    let mut plan = Plan {
+        field_manager: input
+            .protected()
+            .and_then(|cx| cx.settings.field_manager.clone()),
+        ..Plan::default()
+    };
+    if let Some(cx) = input.protected()
+        && proactive::start_proactive_handovers(cx, &mut plan).is_break()
+    {
         return plan;
     }
 
-    let unchanged = Input {
-        workload: input.workload,
-        ..stored.clone()
-    };
-    plan.needs_preflight = preflight::query(&unchanged);
+    plan.needs_preflight = preflight::query(stored);
     if plan.needs_preflight.is_some() {
         return plan;
     }
@@ -54,7 +53,7 @@ pub fn reconcile(stored: &Input<'_>) -> Plan {
     maintain_objects(&input, &mut plan);
 
     persist_holds(&input, stored, &mut plan);
-    set_field_manager(&input, &mut plan);
+
     plan
 }
 
@@ -63,11 +62,11 @@ fn current_holds<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a Po
     let mut holds = Vec::new();
     for (stored, victim) in input.holds.iter().copied() {
         let mut hold = deadlines::with_current_deadline(input, stored);
-        if let Some((workload, settings)) = input.protected_workload()
+        if let Some(cx) = input.protected()
             && !hold.status.phase.is_released()
         {
-            method::record(settings, &mut hold);
-            if do_not_disrupt::is_as_good_as_requested(workload, &hold, victim, input.now) {
+            method::record(cx.settings, &mut hold);
+            if do_not_disrupt::is_as_good_as_requested(cx.workload, &hold, victim, input.now) {
                 hold.to_mut().status.last_requested_at = Some(input.now);
             }
         }
@@ -100,8 +99,8 @@ fn may_detach(stored: &Input<'_>) -> bool {
 /// Plans the writes to pods, ReplicaSets and the workload that follow from the state of the holds after `plan`.
 fn maintain_objects(input: &Input<'_>, plan: &mut Plan) {
     marks::reconcile(input, plan);
-    if let Some((workload, settings)) = input.protected_workload() {
-        backoff::reconcile(input, workload, settings, plan);
+    if let Some(cx) = input.protected() {
+        backoff::reconcile(cx, plan);
     }
     if let Some(workload) = input.workload {
         do_not_disrupt::reconcile(input, workload, plan);
@@ -121,29 +120,7 @@ fn persist_holds(input: &Input<'_>, stored: &Input<'_>, plan: &mut Plan) {
                 && stored.status.method == hold.status.method
         });
         if !is_stored && !plan.writes_hold(hold) {
-            plan.add(vec![Action::UpdateHold {
-                hold: hold.object(),
-                status: hold.status.clone(),
-            }]);
-        }
-    }
-}
-
-/// Uses the policy's field manager for replica counts and `minReadySeconds`, as for the pod template's slot annotation.
-fn set_field_manager(input: &Input<'_>, plan: &mut Plan) {
-    let Some(protection) = input.protection else {
-        return;
-    };
-    let Some(manager) = &protection.settings.field_manager else {
-        return;
-    };
-
-    for action in plan.sequences.iter_mut().flatten() {
-        if let Action::Surge { field_manager, .. }
-        | Action::Scale { field_manager, .. }
-        | Action::RestoreMinReady { field_manager, .. } = action
-        {
-            *field_manager = Some(manager.clone());
+            plan.add(vec![Action::update(hold, hold.status.clone())]);
         }
     }
 }

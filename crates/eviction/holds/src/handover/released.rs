@@ -1,20 +1,16 @@
 //! Completes released holds, and archives or deletes completed ones.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::hold_status::{is_drain_over, with_remark};
 use super::plan::{Input, Plan};
-use super::progress::later;
+
 use super::{proactive, revisions, startup};
 use crate::action::Action;
 use crate::history;
-use crate::policy::{Mode, Trigger};
+use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Mode, Trigger};
 use crate::view::PodView;
-use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
-
-/// How long a released hold waits for its workload to become available before it is completed anyway. The held pod is
-/// gone by then, and recovery is up to the Deployment.
-const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase, deadline};
 
 /// Plans the next step of each hold that is released or completed. A stuck restart is rolled back first.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
@@ -33,12 +29,13 @@ fn next_step(
     victim: Option<&PodView>,
     plan: &mut Plan,
 ) -> Vec<Action> {
-    let landed_on_same_node = proactive::landed_on_victim_node(input, hold);
-    if landed_on_same_node && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) {
-        return vec![Action::UpdateHold {
-            hold: hold.object(),
-            status: with_node_removal_canceled(&hold.status, input.now),
-        }];
+    let cx = input.protected();
+    let landed_on_same_node = cx.is_some_and(|cx| proactive::landed_on_victim_node(cx, hold));
+    if landed_on_same_node && !is_node_triggering(input, hold) {
+        return vec![Action::update(
+            hold,
+            with_node_removal_canceled(&hold.status, input.now),
+        )];
     }
 
     match (hold.status.phase, victim) {
@@ -49,14 +46,21 @@ fn next_step(
     }
 }
 
+fn is_node_triggering(input: &Input<'_>, hold: &HoldView) -> bool {
+    let cx = input.protected();
+    cx.is_some_and(|cx| proactive::is_triggered_by_node(cx, &hold.spec.victim_node))
+}
+
 /// Completes a released hold whose pod is gone, once another pod is available. After a restart, that must be a pod of the
-/// newest revision, because the restart can still need a rollback.
+/// newest revision, because the restart can still need a rollback. After the default timeout, the recovery is up to the
+/// Deployment.
 fn complete_after_recovery(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let now = input.now;
     if let Some(workload) = input.workload
         && workload.deployment.replicas > 0
     {
         let released_at = hold.status.released_at.unwrap_or(now);
+        let timeout = deadline(released_at, DEFAULT_READINESS_DEADLINE_SECONDS);
         let pods: Vec<&PodView> = match hold.status.method {
             Some(Mode::Detach | Mode::Scale) => workload.active_pods().collect(),
             Some(Mode::Restart) | None => workload.newest_pods().collect(),
@@ -64,9 +68,8 @@ fn complete_after_recovery(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) 
         let due_at = pods
             .iter()
             .filter_map(|pod| pod.available_at(workload.min_ready_seconds()))
-            .fold(later(released_at, RECOVERY_TIMEOUT), Timestamp::min);
-        if now < due_at {
-            plan.wake(due_at);
+            .fold(timeout, Timestamp::min);
+        if !plan.is_due(due_at, now) {
             return Vec::new();
         }
     }
@@ -76,10 +79,7 @@ fn complete_after_recovery(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) 
         completed_at: Some(now),
         ..hold.status.clone()
     };
-    vec![Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }]
+    vec![Action::update(hold, status)]
 }
 
 /// Completes a released hold whose pod was not evicted, once its drain is over. If the node's removal triggers
@@ -95,17 +95,13 @@ fn complete_if_not_evicted(
         return Vec::new();
     }
 
-    let is_removal_canceled = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
-        || hold.status.node_removal_canceled_at.is_some();
-    let starts_on_node_removal = input
-        .protection
-        .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
+    let is_removal_canceled =
+        !is_node_triggering(input, hold) || hold.status.node_removal_canceled_at.is_some();
     // The default policy holds a pod only on a node with a removal signal.
-    let has_lost_signal = input
-        .protected_workload()
-        .is_some_and(|(workload, settings)| {
-            settings.is_default_policy() && !workload.has_removal_signal(victim)
-        });
+    let depends_on_signal = input.protected().is_some_and(|cx| {
+        cx.settings.trigger == Trigger::OnNodeRemoval
+            || (cx.settings.is_default_policy() && !cx.workload.has_removal_signal(victim))
+    });
     let has_failed = hold.status.outcome.is_some_and(Outcome::is_failure);
 
     let mut status = hold.status.clone();
@@ -118,7 +114,7 @@ fn complete_if_not_evicted(
             status.phase = Phase::Completed;
             status.completed_at = Some(input.now);
         }
-    } else if is_removal_canceled && (starts_on_node_removal || has_lost_signal) && has_failed {
+    } else if is_removal_canceled && depends_on_signal && has_failed {
         // Record this now, because the node may be marked for removal again before the drain ends.
         status = with_node_removal_canceled(&status, input.now);
     }
@@ -126,10 +122,7 @@ fn complete_if_not_evicted(
     if status == hold.status {
         return Vec::new();
     }
-    vec![Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }]
+    vec![Action::update(hold, status)]
 }
 
 /// Records that the hold's node is no longer being removed. Keeps the time of an earlier record.
@@ -151,17 +144,13 @@ fn delete_after_ttl(
     if victim.is_some() && !is_drain_over(input, hold, plan) {
         return Vec::new();
     }
-    if let Some((workload, settings)) = input.protected_workload()
-        && settings.is_default_policy()
-        && startup::depends_on(workload, hold)
+    if let Some(cx) = input.protected()
+        && cx.settings.is_default_policy()
+        && startup::depends_on(cx.workload, hold)
     {
         return Vec::new();
     }
 
     let (due_at, write) = history::next_write(hold, victim.is_some(), input.rules.history_ttl);
-    if input.now < due_at {
-        plan.wake(due_at);
-        return Vec::new();
-    }
-    vec![write]
+    Vec::from_iter(plan.is_due(due_at, input.now).then_some(write))
 }

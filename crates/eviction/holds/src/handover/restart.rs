@@ -18,20 +18,88 @@
 use jiff::Timestamp;
 
 use super::awaited::Awaited;
-use super::hold_status::event;
+
 use super::open_hold::{Method, OpenHold, Stage};
-use super::plan::{Input, Plan};
-use super::{Situation, Workload, min_ready, outlook, situation};
-use crate::action::Action;
-use crate::policy::Settings;
+use super::plan::{Context, Plan};
+use super::situation::{Replacement, Workload, most_advanced, replacement_state};
+use super::{min_ready, outlook};
+use crate::action::{Action, Event};
 use crate::view::handover::{self, HandoverRecord};
-use crate::view::hold::{HoldView, Outcome};
+use crate::view::hold::{HoldSpec, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView, Strategy};
 
+/// Returns a pod of the newest revision that is available on another node that is not being removed. After a scale-up, a
+/// pod of the held pod's own revision also counts.
+///
+/// The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
+/// reverted rollout as complete.
+pub(crate) fn served_by<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Option<&'a PodView> {
+    // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
+    let added_by_scale_up = workload
+        .active_pods()
+        .filter(|pod| workload.deployment.replicas > 1 && pod.replica_set == victim.replica_set);
+
+    // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
+    workload
+        .newest_pods()
+        .chain(added_by_scale_up)
+        .filter(|pod| pod.is_available(workload.min_ready_seconds(), now))
+        .filter(|pod| is_on_other_stable_node(workload, pod, victim))
+        .min_by_key(|pod| &pod.name)
+}
+
+fn is_on_other_stable_node(workload: &Workload<'_>, pod: &PodView, victim: &PodView) -> bool {
+    workload.is_stable_node(pod.node.as_deref()) && pod.node != victim.node
+}
+
+/// Returns what the pod's hold is waiting for.
+pub(crate) fn awaited<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Awaited<'a> {
+    let deployment = workload.deployment;
+    if served_by(workload, victim, now).is_some() {
+        return Awaited::Turn;
+    }
+
+    let Some(newest) = workload.newest() else {
+        return match deployment.failure.as_deref() {
+            Some(why) => Awaited::Rolling(Replacement::Refused(why)),
+            None => Awaited::Unobserved,
+        };
+    };
+    if victim.replica_set.as_deref() != Some(&*newest.uid) {
+        let states = workload.newest_pods().map(|pod| {
+            let is_usable = is_on_other_stable_node(workload, pod, victim);
+            replacement_state(pod, is_usable, workload.min_ready_seconds())
+        });
+        return Awaited::Rolling(most_advanced(workload, states).unless_quota_is_freed(workload));
+    }
+
+    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
+    if deployment.status.updated == 0 {
+        return Awaited::Unobserved;
+    }
+    // With Recreate, there is no older pod to wait for, and this pod may never become available.
+    let stops_pod = deployment.strategy == Strategy::Recreate;
+    let is_alone = stops_pod && deployment.status.replicas == 1;
+    if !deployment.is_rolled_out() && !is_alone {
+        return Awaited::Rollout;
+    }
+    // The webhook does not authenticate its callers by default, so a request alone must not cause an outage.
+    if stops_pod && !workload.has_removal_signal(victim) {
+        return Awaited::NodeRemoval;
+    }
+    Awaited::Restart
+}
+
 pub(super) struct Restart<'a> {
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
-    settings: &'a Settings,
+    pub(super) cx: Context<'a>,
 }
 
 /// What the Deployment shows of a hold's current attempt.
@@ -43,7 +111,7 @@ struct Attempt<'a> {
 
 impl<'a> Method<'a> for Restart<'a> {
     fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> Stage {
-        if let Situation::Served { by } = situation(self.workload, pod, self.input.now) {
+        if let Some(by) = served_by(self.cx.workload, pod, self.cx.now) {
             let why = format!("replacement pod {} is available", by.name);
             return Stage::Ended(Outcome::HandedOver, why);
         }
@@ -51,7 +119,7 @@ impl<'a> Method<'a> for Restart<'a> {
         let attempt = self.attempt(hold, pod);
         let is_second_try = hold.status.reverted_at.is_some()
             || attempt.record.is_some_and(|record| record.second_try);
-        if attempt.is_reverted && is_second_try && self.input.now < hold.spec.deadline {
+        if attempt.is_reverted && is_second_try && self.cx.now < hold.spec.deadline {
             let why = "the pod template was reverted twice; check whether a GitOps tool removes belay.dev/restart";
             return Stage::Ended(Outcome::Reverted, why.to_owned());
         }
@@ -63,11 +131,11 @@ impl<'a> Method<'a> for Restart<'a> {
     fn has_removed(&self, hold: &HoldView) -> bool {
         let was_restarted = hold.status.from_revision.is_some() && !hold.status.is_blocked();
         let is_rolling_out =
-            was_restarted || self.workload.newest_hash() != Some(&hold.spec.victim_hash);
+            was_restarted || self.cx.workload.newest_hash() != Some(&hold.spec.victim_hash);
 
-        self.workload.deployment.strategy == Strategy::Recreate
+        self.cx.workload.deployment.strategy == Strategy::Recreate
             && is_rolling_out
-            && self.input.now < hold.spec.deadline
+            && self.cx.now < hold.spec.deadline
     }
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
@@ -84,32 +152,20 @@ impl<'a> Method<'a> for Restart<'a> {
             if let Some(record) = attempt.record {
                 open.status.restarted_at.get_or_insert(record.restarted_at);
             }
-            plan.add(open.update(self.workload));
+            plan.add(open.update());
         }
     }
 }
 
 impl<'a> Restart<'a> {
-    pub(super) fn new(
-        input: &'a Input<'a>,
-        workload: &'a Workload<'a>,
-        settings: &'a Settings,
-    ) -> Self {
-        Self {
-            input,
-            workload,
-            settings,
-        }
-    }
-
     fn attempt(&self, hold: &HoldView, pod: &PodView) -> Attempt<'a> {
-        let deployment = self.workload.deployment;
+        let deployment = self.cx.workload.deployment;
 
         // Ignore the first attempt's record during the second attempt, and any record that Belay itself rolled back.
         let record = deployment.record_for(hold).filter(|record| {
             !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none())
         });
-        let is_newest = situation(self.workload, pod, self.input.now).is_newest_revision();
+        let is_newest = awaited(self.cx.workload, pod, self.cx.now).needs_restart();
         Attempt {
             record,
             is_reverted: is_newest && was_reverted(deployment, hold, record),
@@ -118,12 +174,12 @@ impl<'a> Restart<'a> {
 
     /// Returns whether the Deployment is restarted now. Pods of the same revision need only one restart.
     fn is_due(&self, open: &OpenHold<'_>, attempt: &Attempt<'_>, plan: &mut Plan) -> bool {
-        let deployment = self.workload.deployment;
+        let deployment = self.cx.workload.deployment;
         let status = &open.hold.status;
 
         let needs_restart = attempt.is_reverted || status.restarted_at.is_none();
         let can_restart = open.awaited == Awaited::Restart
-            && self.workload.supported(self.settings).is_ok()
+            && self.cx.unsupported().is_none()
             && !plan.writes_workload();
         // A revision older than the one in the hold means that the cached Deployment is stale.
         let is_stale = deployment.revision < status.from_revision;
@@ -132,10 +188,10 @@ impl<'a> Restart<'a> {
         }
 
         // With Recreate, the restart stops the pod first and without an eviction, so Belay must check the budgets.
-        let outlook = self.input.outlook;
+        let outlook = self.cx.input.outlook;
         let budget_allows = outlook.is_some_and(|outlook| !outlook.budget_denies);
         if deployment.strategy == Strategy::Recreate && !budget_allows {
-            outlook::request(self.input, self.workload, open.hold, open.victim, plan);
+            outlook::request(self.cx, open.hold, open.victim, plan);
             return false;
         }
         true
@@ -143,9 +199,9 @@ impl<'a> Restart<'a> {
 
     /// Returns the actions that restart the Deployment. `is_reverted` means that another client reverted the first restart.
     fn restart(&self, mut open: OpenHold<'_>, is_reverted: bool) -> Vec<Action> {
-        let deployment = self.workload.deployment;
+        let deployment = self.cx.workload.deployment;
         let hold = open.hold;
-        let now = self.input.now;
+        let now = self.cx.now;
 
         open.status.from_revision = deployment.revision;
         open.status.restarted_at = None;
@@ -153,18 +209,10 @@ impl<'a> Restart<'a> {
             open.status.reverted_at.get_or_insert(now);
         }
 
-        let record = new_record(deployment, hold, open.status.reverted_at.is_some(), now);
-        let restart_event = restart_event(deployment, hold, &record);
-
-        let mut steps = open.confirm(self.workload);
-        steps.push(Action::PatchTemplate {
-            deployment: deployment.object(),
-            slot: Some(record.to.clone()),
-            records: handover::with_record(&deployment.records, record),
-            raise_min_ready_from: min_ready::to_raise(deployment),
-            field_manager: self.settings.field_manager.clone(),
-        });
-        steps.push(restart_event);
+        let is_second_try = open.status.reverted_at.is_some();
+        let mut steps = open.confirm();
+        steps.push(restart_write(deployment, &hold.spec, is_second_try, now));
+        steps.push(Action::Event(restart_event(hold, is_second_try)));
         steps
     }
 }
@@ -185,38 +233,45 @@ fn was_reverted(
             .is_some_and(|from| deployment.revision > Some(from))
 }
 
-fn new_record(
+/// Returns the write that restarts the Deployment and records that.
+pub(super) fn restart_write(
     deployment: &DeploymentView,
-    hold: &HoldView,
+    hold: &HoldSpec,
     is_second_try: bool,
     now: Timestamp,
-) -> HandoverRecord {
-    HandoverRecord {
-        victim: hold.spec.victim_uid.clone(),
-        requested_at: hold.spec.requested_at,
-        deadline: hold.spec.deadline,
+) -> Action {
+    let record = HandoverRecord {
+        victim: hold.victim_uid.clone(),
+        requested_at: hold.requested_at,
+        deadline: hold.deadline,
         restarted_at: now,
         from: deployment.slot.clone(),
         to: handover::next_slot(deployment.slot.as_deref()).to_owned(),
         revision: deployment.revision,
         second_try: is_second_try,
         rolled_back: false,
+    };
+    Action::PatchTemplate {
+        deployment: deployment.object(),
+        slot: Some(record.to.clone()),
+        records: handover::with_record(&deployment.records, record),
+        raise_min_ready_from: min_ready::to_raise(deployment),
     }
 }
 
-fn restart_event(deployment: &DeploymentView, hold: &HoldView, record: &HandoverRecord) -> Action {
+fn restart_event(hold: &HoldView, is_second_try: bool) -> Event {
     let victim = &hold.spec.victim_name;
-    if record.second_try {
+    if is_second_try {
         let note = format!(
             "The restart to replace pod {victim} was reverted; restarting once more. To roll back during a handover, \
              specify the revision: kubectl rollout undo --to-revision"
         );
-        return event(hold, deployment, true, "RestartRenewed", "Restart", note);
+        return Event::for_hold(hold, "RestartRenewed", "Restart", note).warning();
     }
 
     let note = format!(
         "Restarting Deployment {} to replace pod {victim} on node {} before it is evicted",
-        deployment.name, hold.spec.victim_node
+        hold.spec.workload.name, hold.spec.victim_node
     );
-    event(hold, deployment, false, "HandoverStarted", "Restart", note)
+    Event::for_hold(hold, "HandoverStarted", "Restart", note)
 }

@@ -10,13 +10,13 @@
 //!   cause before the next drain.
 
 use super::Workload;
-use super::hold_status::{event, is_drain_over, with_remark};
+use super::hold_status::{is_drain_over, with_remark};
 use super::plan::{Input, Plan};
 use super::situation::{self, Replacement};
-use crate::action::Action;
+use crate::action::{Action, Event};
 use crate::policy::OnFailure;
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
+use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 const OVERTAKEN: &str =
@@ -25,13 +25,7 @@ const GIVEN_UP: &str = "the hold has ended, and the replacement pod is still not
 
 /// Returns the actions that roll back Belay's restart: a status update, a template patch and an Event. Returns `None`
 /// if no restart is recorded, it was already rolled back, or the newest revision is not known to be that restart.
-fn roll_back(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    hold: &HoldView,
-    status: HoldStatus,
-    why: &str,
-) -> Option<Vec<Action>> {
+fn roll_back(workload: &Workload<'_>, hold: &HoldView, why: &str) -> Option<Vec<Action>> {
     let deployment = workload.deployment;
     let record = deployment
         .record_of(&hold.spec.victim_uid)
@@ -60,32 +54,20 @@ fn roll_back(
         })
         .collect();
 
+    let status = with_remark(&hold.status, &format!("rolling back the restart: {why}"));
     let note = format!(
         "Restoring the pod template that Belay changed to replace pod {}: {why}",
         hold.spec.victim_name
     );
     Some(vec![
-        Action::UpdateHold {
-            hold: hold.object(),
-            status,
-        },
+        Action::update(hold, status),
         Action::PatchTemplate {
             deployment: deployment.object(),
             slot: record.from.clone(),
             records,
             raise_min_ready_from: None,
-            field_manager: input
-                .protection
-                .and_then(|protection| protection.settings.field_manager.clone()),
         },
-        event(
-            hold,
-            deployment,
-            true,
-            "HandoverRolledBack",
-            "RollBack",
-            note,
-        ),
+        Action::Event(Event::for_hold(hold, "HandoverRolledBack", "RollBack", note).warning()),
     ])
 }
 
@@ -115,8 +97,7 @@ pub(super) fn roll_back_if_stuck(
     } else {
         why_stuck(input, workload, hold, victim, plan)?
     };
-    let status = with_remark(&hold.status, &format!("rolling back the restart: {why}"));
-    roll_back(input, workload, hold, status, why)
+    roll_back(workload, hold, why)
 }
 
 /// Returns why the rollout of a finished handover is treated as stuck. With Recreate, after the outcome `HandedOver`,
@@ -210,14 +191,7 @@ fn is_overtaken(
         .active_pods()
         .filter_map(|pod| pod.available_at(min_ready))
         .min();
-    match first_available_at {
-        Some(at) if at <= input.now => true,
-        Some(at) => {
-            plan.wake(at);
-            false
-        }
-        None => false,
-    }
+    first_available_at.is_some_and(|at| plan.is_due(at, input.now))
 }
 
 /// Deletes empty ReplicaSets that differ from a later one only in the slot annotation (`belay.dev/restart`, which Belay

@@ -30,5 +30,5 @@ pub(super) use capacity::awaited;
 pub use capacity::is_released_by_surge;
 pub(super) use ending::{end_leftover_surges, sync_surge_copy};
 pub use leftover::leftover;
-pub(super) use scale_target::{replicas_without_surge, surge_replicas};
+pub(super) use scale_target::{first_write, replicas_without_surge, surge_replicas};
 pub(super) use step::Scale;

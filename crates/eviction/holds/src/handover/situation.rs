@@ -1,8 +1,4 @@
-//! Computes the state of a workload relative to one held pod.
-//!
-//! The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
-//! reverted rollout as complete. This module checks the pods instead: is another pod of the newest revision available
-//! on a node that is not being removed?
+//! A workload with its related objects, and the state of a replacement pod.
 //!
 //! # Held evictions
 //!
@@ -27,10 +23,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
+use crate::action::{Event, Reference};
 use crate::drain::is_unrequested;
 use crate::evictors::KARPENTER;
 use crate::node_removal::{self, NodeRemoval};
-use crate::policy::{self, BudgetEffect, Consent, Protection, Settings, Unsupported};
+use crate::policy::{self, BudgetEffect, Consent, Settings, Unsupported};
+use crate::time::earlier;
 use crate::view::hold::{HoldSpec, HoldView};
 use crate::view::{
     AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind,
@@ -61,34 +59,8 @@ pub struct Workload<'a> {
     pub last_stall_at: Option<Timestamp>,
     /// False only if every node that could run its pods is known to be cordoned.
     pub has_schedulable_node: bool,
-    /// Who requested its handovers. [`Self::under`] sets this.
+    /// Who requested its handovers.
     pub consent: Consent,
-}
-
-/// The state of a workload relative to one held pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Situation<'a> {
-    /// A pod of the newest revision is available on another node that is not being removed, so the hold can end. After
-    /// a scale-up, a pod of the held pod's own revision also counts.
-    Served {
-        /// The replacement pod.
-        by: &'a PodView,
-    },
-    /// The Deployment controller has not observed the latest spec, or its ReplicaSet is not in the cache yet.
-    Unobserved,
-    /// The held pod belongs to an older revision, so the current rollout replaces it.
-    Rolling(Replacement<'a>),
-    /// The held pod belongs to the newest revision, whose rollout has not completed.
-    Settling,
-    /// The held pod belongs to the newest revision and no rollout is in progress, so replacing it needs a restart.
-    Steady,
-}
-
-impl Situation<'_> {
-    /// Returns whether the held pod belongs to the newest revision, in which case no rollout replaces it.
-    pub fn is_newest_revision(&self) -> bool {
-        matches!(self, Self::Steady | Self::Settling)
-    }
 }
 
 /// The state of a replacement pod that cannot yet release a hold.
@@ -115,13 +87,9 @@ pub enum Replacement<'a> {
 }
 
 impl<'a> Workload<'a> {
-    /// Returns the workload with the consent that its protection has.
-    #[must_use]
-    pub fn under(&self, protection: Option<&Protection>) -> Self {
-        Self {
-            consent: protection.map_or(self.consent, |it| it.settings.consent),
-            ..self.clone()
-        }
+    pub(crate) fn event(&self, reason: &'static str, action: &'static str, note: String) -> Event {
+        let regarding = Reference::workload(self.deployment);
+        Event::new(&self.deployment.namespace, regarding, reason, action, note)
     }
 
     /// Returns whether its holds must give way to its neighbors, its client and its own shutdown. A pod that a budget blocks
@@ -146,7 +114,7 @@ impl<'a> Workload<'a> {
     /// In two known cases, the generation is observed while the revision is still that of an old ReplicaSet. If the
     /// replicas and the template change together, the old ReplicaSet is scaled first (`isScalingEvent`). With Recreate,
     /// the new ReplicaSet is created only after all old pods are gone (`rolloutRecreate`). The template's slot must
-    /// therefore match too. If it matches by chance, [`situation`] detects that no pod is counted as updated.
+    /// therefore match too. If it matches by chance, its callers detect that no pod is counted as updated.
     pub fn newest(&self) -> Option<&'a ReplicaSetView> {
         let deployment = self.deployment;
         if !deployment.is_observed() {
@@ -222,7 +190,7 @@ impl<'a> Workload<'a> {
         let removal = self.node_removals.get(node)?;
 
         let before_notice_ends = self.grace_before_notice_ends(node, removal.since, grace_seconds);
-        node_removal::earlier(
+        earlier(
             removal.notice_end_for(before_notice_ends, group),
             removal.grace_deadline_for(grace_seconds),
         )
@@ -270,7 +238,7 @@ impl<'a> Workload<'a> {
             hold.requested_at,
             self.grace_before_notice_ends(node, hold.requested_at, grace_seconds),
         );
-        node_removal::earlier(self.node_deadline_for(node, grace_seconds), by_client)
+        earlier(self.node_deadline_for(node, grace_seconds), by_client)
     }
 
     pub(super) fn is_drained_by_karpenter(&self, pod: &PodView) -> bool {
@@ -334,59 +302,6 @@ impl<'a> Workload<'a> {
         let newest = self.newest().map(|newest| &*newest.uid);
         self.active_pods()
             .filter(move |pod| newest.is_some() && pod.replica_set.as_deref() == newest)
-    }
-}
-
-/// Computes the workload's state relative to the held pod.
-pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Situation<'a> {
-    let deployment = workload.deployment;
-    let min_ready = workload.min_ready_seconds();
-    let other_newest_pods: Vec<&'a PodView> = workload
-        .newest_pods()
-        .filter(|pod| pod.uid != victim.uid)
-        .collect();
-    let is_on_other_stable_node =
-        |pod: &PodView| workload.is_stable_node(pod.node.as_deref()) && pod.node != victim.node;
-
-    // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
-    let added_by_scale_up = workload.active_pods().filter(|pod| {
-        deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid
-    });
-    // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
-    let serving = other_newest_pods
-        .iter()
-        .copied()
-        .chain(added_by_scale_up)
-        .filter(|pod| pod.is_available(min_ready, now) && is_on_other_stable_node(pod))
-        .min_by_key(|pod| &pod.name);
-    if let Some(by) = serving {
-        return Situation::Served { by };
-    }
-
-    let Some(newest) = workload.newest() else {
-        return match deployment.failure.as_deref() {
-            Some(why) => Situation::Rolling(Replacement::Refused(why)),
-            None => Situation::Unobserved,
-        };
-    };
-    if victim.replica_set.as_deref() != Some(&*newest.uid) {
-        let states = other_newest_pods
-            .iter()
-            .map(|pod| replacement_state(pod, is_on_other_stable_node(pod), min_ready));
-        let replacement = most_advanced(workload, states).unless_quota_is_freed(workload);
-        return Situation::Rolling(replacement);
-    }
-
-    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
-    if deployment.status.updated == 0 {
-        return Situation::Unobserved;
-    }
-    // With Recreate, there is no older pod to wait for, and this pod may never become available.
-    let is_alone = deployment.strategy == Strategy::Recreate && deployment.status.replicas == 1;
-    if deployment.is_rolled_out() || is_alone {
-        Situation::Steady
-    } else {
-        Situation::Settling
     }
 }
 

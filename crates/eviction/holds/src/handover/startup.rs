@@ -6,11 +6,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
+use crate::time::{LONGEST_STARTUP, STALL_WAIT};
 use crate::view::hold::HoldView;
-use crate::view::{PodView, STALL_WAIT, Startup};
-
-/// A longer time to become ready more likely shows a lock or a later failure of the readiness probe than a startup.
-const LONGEST_STARTUP: SignedDuration = SignedDuration::from_mins(5);
+use crate::view::{PodView, Startup};
 
 /// The shortest time for which a running pod must be unready to be treated as a standby.
 const MIN_STANDBY_TIME: SignedDuration = SignedDuration::from_secs(10);

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 
 use super::awaited::Awaited;
-use super::situation::{Workload, situation};
-use super::{detach, scale};
+use super::situation::Workload;
+use super::{detach, restart, scale};
 use crate::policy::Mode;
 use crate::view::PodView;
 
@@ -17,7 +17,7 @@ pub fn awaited<'a>(
     now: Timestamp,
 ) -> Awaited<'a> {
     match mode {
-        Mode::Restart => Awaited::for_restart(workload, victim, situation(workload, victim, now)),
+        Mode::Restart => restart::awaited(workload, victim, now),
         Mode::Scale => scale::awaited(workload, victim, now),
         Mode::Detach => detach::awaited(workload, victim, is_requested, now),
     }

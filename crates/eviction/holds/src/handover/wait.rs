@@ -5,25 +5,21 @@
 #[cfg(test)]
 mod tests;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::awaited::Awaited;
 use super::open_hold::OpenHold;
-use super::plan::{Input, Outlook, Plan};
-use super::progress::{Handover, later};
+use super::plan::{Context, Input, Outlook, Plan};
+use super::progress::Handover;
 pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
 use super::{deadlines, frozen, last_pod, outlook, step};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, OnBlocked, Settings, Unsupported};
+use crate::time::{COMPONENT_WAIT, STALL_WAIT, later};
 use crate::view::PodView;
-pub use crate::view::STALL_WAIT;
 pub use crate::view::hold::WaitReason;
 use crate::view::hold::{HoldView, HoldWait};
-
-/// How long the webhook leaves the release of a stalled hold to the controller, which also undoes the handover's
-/// writes. It covers a change of the leader.
-pub const CONTROLLER_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 /// What is known about a hold. The default is no evidence, which ends the hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,7 +137,8 @@ impl Handover<'_> {
 
 /// Returns whether the webhook must release a hold, because the controller should have done so and has not.
 ///
-/// The webhook cannot read an [`Outlook`], so it trusts any stored reason other than `Progress`.
+/// Only the controller undoes the handover's writes, so it gets [`COMPONENT_WAIT`] for the release. The webhook cannot
+/// read an [`Outlook`], so it trusts any stored reason other than `Progress`.
 pub fn is_overdue(
     workload: &Workload<'_>,
     settings: &Settings,
@@ -180,7 +177,7 @@ pub fn is_overdue(
     };
     let progress_ends = handover.progresses_until(hopeful_outlook, now);
     let evidence = Evidence {
-        makes_progress: now < later(progress_ends, CONTROLLER_GRACE),
+        makes_progress: now < later(progress_ends, COMPONENT_WAIT),
         ..handover.evidence(hopeful_outlook, now)
     };
     reason(&evidence).is_none()
@@ -196,15 +193,18 @@ pub(super) enum Wait {
 /// Decides whether a hold that delays an eviction continues. If that depends on an unknown outlook, requests it, and keeps
 /// the stored reason.
 pub(super) fn decide(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    settings: &Settings,
+    cx: Context<'_>,
     open: &OpenHold<'_>,
     outlook: Option<Outlook>,
     plan: &mut Plan,
 ) -> Wait {
     let OpenHold { hold, victim, .. } = *open;
-    let now = input.now;
+    let Context {
+        input,
+        workload,
+        settings,
+        now,
+    } = cx;
 
     let since = match hold.status.wait {
         Some(wait) if open.status.reason == hold.status.reason => wait.since,
@@ -228,7 +228,7 @@ pub(super) fn decide(
     // An outlook is expensive, so it is read only if the worst one would end the hold.
     let needs_outlook = reason(&evidence_with(worst_outlook())).is_none();
     if needs_outlook {
-        outlook::request(input, workload, hold, victim, plan);
+        outlook::request(cx, hold, victim, plan);
     }
     let evidence = evidence_with(outlook.unwrap_or_else(worst_outlook));
     let reason = match reason(&evidence) {
@@ -272,14 +272,9 @@ fn rejection(
     }
 
     let until = later(open.status.write_rejected_at?, REJECTED_WAIT);
-    if now < until {
-        plan.wake(until);
-        return None;
-    }
-    Some(
-        open.status
-            .ending_message("no replacement pod can be created"),
-    )
+    let why = "no replacement pod can be created";
+    plan.is_due(until, now)
+        .then(|| open.status.ending_message(why))
 }
 
 /// Schedules a reconcile for when the evidence of progress ends, or an unschedulable neighbor counts as stranded.

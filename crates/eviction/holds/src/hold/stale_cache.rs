@@ -6,24 +6,15 @@
 //! ahead of the cache, the eviction is denied until the cache catches up. These holds are short, so they are not
 //! recorded, and their deadline is kept only in the replica's memory.
 
-use std::time::Duration;
-
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{Facts, Request, Rules, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
 use crate::handover::default_policy;
 use crate::policy::{self, BudgetEffect, Protection};
+use crate::time::{COMPONENT_WAIT, later};
 use crate::view::{PodPhase, PodView};
 use belay_kube_rules::Moment;
-
-/// How long a webhook replica holds a pod whose cached state is stale. A watch reconnects within seconds of an outage.
-/// A longer lag does not justify holding a pod that may not have opted in.
-pub const STALE_CACHE_GRACE: Duration = Duration::from_secs(30);
-
-/// After a pod has been ready for this long, every working watch has observed it. This includes the watches of busy
-/// rules, which are separate from the watch of all pods.
-const MAX_WATCH_LAG: SignedDuration = SignedDuration::from_secs(30);
 
 /// The protections that apply to a pod, based on a live read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +42,10 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
         | Allowed::NotReady => true,
         // A pod that is pending in the cache may have started its work since.
         Allowed::Idle => victim.is_some_and(|victim| victim.phase == PodPhase::Pending),
+        // The watches of busy rules are separate from the watch of all pods.
         Allowed::NotProtected | Allowed::InvalidOptIn(_) => {
             let since = victim.and_then(|victim| victim.ready_since);
-            since.is_none_or(|since| now.duration_since(since) < MAX_WATCH_LAG)
+            since.is_none_or(|since| now.duration_since(since) < COMPONENT_WAIT)
         }
         _ => false,
     }
@@ -130,7 +122,7 @@ pub fn assume_ready(
 }
 
 /// Returns a hold if the live pod may need protection that the cache does not show yet. The hold lasts for at most
-/// [`STALE_CACHE_GRACE`] after `first`, which is when this replica first held the pod for that reason, or else `now`.
+/// [`COMPONENT_WAIT`] after `first`, which is when this replica first held the pod for that reason, or else `now`.
 pub fn hold(
     request: &Request<'_>,
     rules: &Rules,
@@ -155,13 +147,21 @@ pub fn hold(
     }
 
     let is_ignored = policy::evictor_matches(&rules.ignore_evictors, request.evictor);
-    let is_expired = now.uptime.saturating_sub(first.uptime) >= STALE_CACHE_GRACE;
+    let is_expired = now.since(first.uptime) >= COMPONENT_WAIT;
     if is_ignored || is_expired {
         return None;
     }
 
-    let grace = SignedDuration::try_from(STALE_CACHE_GRACE).unwrap_or_default();
-    Some(Held::for_stale_cache(live, first.wall + grace, now.wall))
+    let awaited = "the pod or its policy changed recently; waiting for the webhook's cache to sync"
+        .to_owned();
+    let deadline = later(first.wall, COMPONENT_WAIT);
+    Some(Held::new(
+        &live.name,
+        "NotSeenYet",
+        awaited,
+        deadline,
+        now.wall,
+    ))
 }
 
 #[cfg(test)]

@@ -12,12 +12,13 @@ mod tests;
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{Facts, Request, Rules, decide};
-use crate::action::{Event, Reference};
+use crate::action::Event;
 use crate::answer::{Allowed, Answer};
 use crate::node_removal::NodeRemoval;
+use crate::time::{COMPONENT_WAIT, SKEW};
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
 use belay_kube_rules::Moment;
@@ -27,12 +28,6 @@ pub const BYPASSED: &str = "Bypassed";
 
 /// The metric's label for an eviction that the default policy allowed, because a hold could not succeed.
 pub const SKIPPED: &str = "Skipped";
-
-/// How long the caches of holds and nodes get to catch up with the cache of pods.
-const SETTLE: SignedDuration = SignedDuration::from_secs(2);
-
-/// How long to wait for the outcome of the pod's hold.
-const OUTCOME_WAIT: SignedDuration = SignedDuration::from_secs(30);
 
 /// A ready pod that was evicted, or that was deleted while it had a hold.
 #[derive(Clone, Debug)]
@@ -65,7 +60,7 @@ pub enum Verdict {
 }
 
 /// Decides whether to report that a pod left without its handover. The verdict is `Undecided` while the caches may
-/// still be catching up and, for at most `OUTCOME_WAIT`, while the pod's hold has no outcome.
+/// still be catching up and, for at most [`COMPONENT_WAIT`], while the pod's hold has no outcome.
 pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timestamp) -> Verdict {
     let pod = &removal.pod;
     let hold = facts
@@ -74,7 +69,7 @@ pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timest
 
     let age = now.duration_since(removal.at);
     let awaits_outcome = hold.is_some_and(|hold| hold.status.outcome.is_none());
-    if age < SETTLE || (awaits_outcome && age < OUTCOME_WAIT) {
+    if age < SKEW || (awaits_outcome && age < COMPONENT_WAIT) {
         return Verdict::Undecided;
     }
 
@@ -90,18 +85,11 @@ pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timest
 
     let name = &pod.name;
     let node = pod.node.as_deref().unwrap_or_default();
-    let event = Event {
-        namespace: pod.namespace.to_string(),
-        regarding: Reference::workload(workload.deployment),
-        related: Some(Reference::pod(name, &pod.uid)),
-        warning: true,
-        reason: "EvictedWithoutHandover",
-        action: "Evict",
-        note: format!("Pod {name} left node {node} without its handover, because {cause}"),
-    };
+    let note = format!("Pod {name} left node {node} without its handover, because {cause}");
+    let event = workload.event("EvictedWithoutHandover", "Evict", note);
     Verdict::Unprotected {
         outcome,
-        event: Box::new(event),
+        event: Box::new(event.about_pod(name, &pod.uid).warning()),
     }
 }
 

@@ -222,21 +222,21 @@ fn own_taint_is_a_hard_signal_that_every_other_hard_signal_overrides() {
 
 #[test]
 fn start_time_is_kept_while_signals_are_equivalent() {
-    let hard = || SignalSummary {
+    let hard = || NodeRemoval {
         by: "cordoned".into(),
-        ..SignalSummary::default()
+        ..NodeRemoval::default()
     };
-    let soft = || SignalSummary {
+    let soft = || NodeRemoval {
         soft: true,
         ..hard()
     };
-    let with_notice_period = || SignalSummary {
+    let with_notice_period = || NodeRemoval {
         notice: Some(SignedDuration::from_secs(90)),
         ..hard()
     };
     let first = NodeRemoval::observe(None, hard(), START);
     assert_eq!((first.since, first.until()), (START, None));
-    let other = SignalSummary {
+    let other = NodeRemoval {
         by: "Karpenter".into(),
         ..hard()
     };

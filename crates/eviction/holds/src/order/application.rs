@@ -8,7 +8,8 @@ mod tests;
 
 use jiff::Timestamp;
 
-use crate::view::{MAX_PENDING, PodView};
+use crate::time::LONGEST_STARTUP;
+use crate::view::PodView;
 
 /// A peer, as seen from the node of the waiting pod.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +37,7 @@ impl Peer<'_> {
 
         // This also covers the evictions of a crashed attempt, which the run does not know.
         let is_starting = unavailable.iter().any(|pod| {
-            let is_new = now.duration_since(pod.created_at) <= MAX_PENDING;
+            let is_new = now.duration_since(pod.created_at) <= LONGEST_STARTUP;
             is_new && pod.node.is_some() && pod.problem.is_none()
         });
         if self.is_terminating || is_starting {

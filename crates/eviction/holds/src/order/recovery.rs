@@ -7,7 +7,8 @@ mod tests;
 use jiff::{SignedDuration, Timestamp};
 
 use super::state::Recovery;
-use crate::view::{MAX_PENDING, PodPhase, PodView, STALL_WAIT};
+use crate::time::{LONGEST_STARTUP, STALL_WAIT};
+use crate::view::{PodPhase, PodView};
 
 /// The current state of a workload.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,7 +112,7 @@ impl Replacement {
         let has_waited = waited >= Some(STALL_WAIT);
 
         match self {
-            Self::Starting if waited <= Some(MAX_PENDING) => Prospect::Expected,
+            Self::Starting if waited <= Some(LONGEST_STARTUP) => Prospect::Expected,
             // The pod can be waiting for the node in progress, or for its old pod's termination.
             Self::Stuck if waited.is_none() => Prospect::Expected,
             // A pod that is pinned to the drained node starts once that node is uncordoned.
@@ -168,7 +169,7 @@ impl RecoveryWatch {
 
         // A new pod that is starting is expected to become ready, as it is in the forecast.
         let is_new = |pod: &PodView| {
-            pod.phase == PodPhase::Pending && now.duration_since(pod.created_at) <= MAX_PENDING
+            pod.phase == PodPhase::Pending && now.duration_since(pod.created_at) <= LONGEST_STARTUP
         };
         let newly_starting = seen.count(|pod| seen.is_starting(pod, now) && is_new(pod));
         self.most_ready = self.most_ready.max(total_ready + newly_starting);
@@ -176,7 +177,7 @@ impl RecoveryWatch {
 
         let started_at = *self.started_at.get_or_insert(now);
         let is_replacement =
-            |pod: &PodView| started_at.duration_since(pod.created_at) <= MAX_PENDING;
+            |pod: &PodView| started_at.duration_since(pod.created_at) <= LONGEST_STARTUP;
         let makes_progress = seen.is_terminating
             || ready > available
             || seen

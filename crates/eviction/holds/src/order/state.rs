@@ -53,7 +53,7 @@ pub enum Handover {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
     Ready,
-    /// The pod was ready less than [`crate::view::STALL_WAIT`] ago.
+    /// The pod was ready less than [`crate::time::STALL_WAIT`] ago.
     Interrupted,
     Unready,
     /// The pod runs a task that ends by itself, so it needs no replacement. This lasts until its phase is terminal.

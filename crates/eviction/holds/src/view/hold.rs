@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
 use crate::evictors::{self, Evictor, ScaleUpExemption};
+use crate::time::later;
 use crate::view::{DeploymentView, PodView};
 
 /// One held eviction.
@@ -25,7 +26,7 @@ pub struct HoldView {
 }
 
 /// The immutable facts recorded when an eviction is first held.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HoldSpec {
     /// Name of the held pod.
     pub victim_name: String,
@@ -64,14 +65,19 @@ impl HoldSpec {
             victim_uid: pod.uid.to_string(),
             victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
             victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
-            reason: HoldReason::Handover,
             workload: WorkloadRef::from_view(workload),
-            evictor: String::new(),
-            tainted_by: None,
-            trigger: HoldTrigger::Eviction,
-            grace_period_seconds: None,
             requested_at,
             deadline,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the user name of the first eviction client, for messages.
+    pub fn evictor_name(&self) -> &str {
+        if self.evictor.is_empty() {
+            "an unknown client"
+        } else {
+            &self.evictor
         }
     }
 
@@ -484,9 +490,7 @@ pub fn hold_name(reason: HoldReason, victim_name: &str, victim_uid: &str) -> Str
 
 /// Returns the latest release time for an eviction that was first requested at `requested_at`.
 pub fn deadline(requested_at: Timestamp, seconds: u32) -> Timestamp {
-    requested_at
-        .saturating_add(SignedDuration::from_secs(i64::from(seconds)))
-        .unwrap_or(Timestamp::MAX)
+    later(requested_at, SignedDuration::from_secs(seconds.into()))
 }
 
 #[cfg(test)]

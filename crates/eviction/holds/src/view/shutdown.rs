@@ -3,6 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use crate::client_order::Group;
+use crate::time::later;
 
 /// The shutdown of a pod. The cache has one for every pod, so it stores seconds instead of times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,9 +26,7 @@ pub struct Shutdown {
 impl Shutdown {
     /// Returns when a grace period that starts at `start` ends.
     pub fn end_after(self, start: Timestamp) -> Timestamp {
-        start
-            .saturating_add(SignedDuration::from_secs(self.grace_seconds.into()))
-            .unwrap_or(Timestamp::MAX)
+        later(start, SignedDuration::from_secs(self.grace_seconds.into()))
     }
 
     /// Returns since when the pod's `Ready` condition is the one with which Belay removes it from its Services.

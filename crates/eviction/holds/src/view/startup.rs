@@ -1,13 +1,6 @@
 //! How long a pod took to start, or how far its start has advanced.
 
-use jiff::{SignedDuration, Timestamp};
-
-/// How long a handover can stand still. Karpenter and Cluster Autoscaler decide within 10 to 30 seconds, and a
-/// HorizontalPodAutoscaler syncs every 15 seconds.
-pub const STALL_WAIT: SignedDuration = SignedDuration::from_mins(1);
-
-/// A pod that is `Pending` for longer than this is treated as stuck, for example on an image pull or a volume mount.
-pub const MAX_PENDING: SignedDuration = SignedDuration::from_mins(5);
+use jiff::Timestamp;
 
 /// The start of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

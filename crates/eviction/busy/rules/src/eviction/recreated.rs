@@ -18,10 +18,10 @@ use jiff::SignedDuration;
 
 use super::Facts;
 use crate::node_drain::NodeDrain;
-use crate::time::saturating_add;
 use belay_holds::answer::{Answer, Held};
 use belay_holds::eviction::busy::{Decision, ReplicaMemory};
 use belay_holds::hold::Request;
+use belay_holds::time::later;
 use belay_kube_rules::Moment;
 
 /// The reason of the only denial that is sent with HTTP 404 instead of 429.
@@ -45,12 +45,12 @@ pub(super) fn decide(
 ) -> Option<Decision> {
     let pod = facts.state_inputs.pod;
     let hold = facts.predecessor?;
-    let deadline = saturating_add(pod.created, RETRY_WINDOW);
+    let deadline = later(pod.created, RETRY_WINDOW);
 
     let is_soon_after_hold = hold
         .status
         .completed_at
-        .is_none_or(|at| pod.created < saturating_add(at, RETRY_WINDOW));
+        .is_none_or(|at| pod.created < later(at, RETRY_WINDOW));
     let is_retry = request.uid.is_none()
         && !request.dry_run
         && request.evictor == hold.spec.evictor
@@ -84,14 +84,8 @@ pub(super) fn decide(
     };
 
     let denial = Held {
-        victim: pod.name.to_string(),
-        reason,
         message: format!("belay: not evicting {}: {awaited}", pod.name),
-        awaited,
-        deadline,
-        retry_after_seconds: None,
-        is_write_rejected: false,
-        template: None,
+        ..Held::new(&pod.name, reason, awaited, deadline, now.wall)
     };
     let memory = ReplicaMemory {
         first_request,
@@ -100,9 +94,5 @@ pub(super) fn decide(
         reason: None,
         released: false,
     };
-    Some(Decision {
-        answer: Answer::Hold(denial),
-        memory: Some(memory),
-        record: None,
-    })
+    Some(Decision::unstored(Answer::Hold(denial)).remembering(memory))
 }

@@ -29,18 +29,18 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Input, ObservedPod, Plan, normal_event, warning_event};
+use super::{Input, ObservedPod, Plan, pod_event};
 use crate::describe::describe_state;
 use crate::evictor_timeout::evictor_timeout_warning;
 use crate::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
 use crate::objects::{BusyPod, OwnerLookup};
 use crate::rule::{OnBusy, OnIdle, State};
 use crate::state::StateReason;
-use crate::time::{earliest, saturating_add};
 use belay_holds::action::{Action, Event};
 use belay_holds::answer::format_time;
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
 use belay_holds::node_removal::client_deadline;
+use belay_holds::time::{earlier, later};
 use belay_holds::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use belay_holds::view::{GroupKind, ObjectRef};
 use belay_holds::{history, node_removal};
@@ -62,9 +62,7 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
             (_, None) => complete_hold(input, hold, plan),
             // The job gets a `Busy` hold with its own deadline.
             (_, Some(observed)) if is_overtaken_by_job(hold, observed) => {
-                vec![Action::DeleteHold {
-                    hold: hold.object(),
-                }]
+                vec![Action::delete(hold)]
             }
             // The hold can be `Completed` if no rule selected the pod for a while.
             (Phase::Released | Phase::Completed, Some(observed)) => {
@@ -97,7 +95,7 @@ fn awaits_node_removal(hold: &HoldView) -> bool {
 /// terminating nor finished, first waits until the hold is [`UNGOVERNED_GRACE`] old.
 fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
-    let until = saturating_add(hold.spec.requested_at, UNGOVERNED_GRACE);
+    let until = later(hold.spec.requested_at, UNGOVERNED_GRACE);
     if pod_exists && input.now < until {
         plan.wake(Some(until));
         return Vec::new();
@@ -126,7 +124,7 @@ fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Act
         completed_at: Some(input.now),
         ..hold.status.clone()
     };
-    vec![update_hold(hold, status)]
+    vec![Action::update(hold, status)]
 }
 
 /// Returns whether a hold's `status.reason` shows that the pod has no job.
@@ -150,9 +148,7 @@ fn delete_at(time: Timestamp, hold: &HoldView, plan: &mut Plan, now: Timestamp) 
         plan.wake(Some(time));
         return Vec::new();
     }
-    vec![Action::DeleteHold {
-        hold: hold.object(),
-    }]
+    vec![Action::delete(hold)]
 }
 
 /// Deletes the hold of an idle pod that could have been evicted for [`DRAIN_ABANDONED_AFTER`], but still exists.
@@ -173,7 +169,7 @@ fn delete_if_abandoned(
     if hold.spec.reason == HoldReason::Retire
         && let Some(released_at) = hold.status.released_at
     {
-        let until = saturating_add(released_at, DEFAULT_ABANDON_AFTER);
+        let until = later(released_at, DEFAULT_ABANDON_AFTER);
         return delete_at(until, hold, plan, input.now);
     }
 
@@ -186,7 +182,7 @@ fn delete_if_abandoned(
         quiet_since = quiet_since.min(released_at);
     }
 
-    let until = saturating_add(quiet_since, DRAIN_ABANDONED_AFTER);
+    let until = later(quiet_since, DRAIN_ABANDONED_AFTER);
     delete_at(until, hold, plan, input.now)
 }
 
@@ -203,7 +199,7 @@ fn reconcile_open_hold(
         spec.requested_at,
         observed.pod.grace_period_seconds,
     );
-    let node_deadline = earliest(input.node.deadline(), of_client);
+    let node_deadline = earlier(input.node.deadline(), of_client);
     if let Some((outcome, message)) = end_of_hold(hold, observed, node_deadline, input.now) {
         return release(hold, observed.pod, outcome, message, input.now);
     }
@@ -329,7 +325,7 @@ fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec
     let on_node = node_event(hold, &status.message);
     if owner.terminating {
         // Another client deleted the owner, or an earlier reconcile did and then failed to update the hold.
-        return vec![update_hold(hold, status), on_node];
+        return vec![Action::update(hold, status), on_node];
     }
 
     if !input.node.has_removal_signal() {
@@ -347,15 +343,10 @@ fn retire(input: &Input<'_>, hold: &HoldView, observed: &ObservedPod<'_>) -> Vec
     };
     let note = format!(
         "Deleted {owner_title} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
-        evictor_name(&hold.spec.evictor)
+        hold.spec.evictor_name()
     );
-    let on_pod = Action::Event(normal_event(
-        observed.pod,
-        "OwnerRetired",
-        "DeleteOwner",
-        note,
-    ));
-    vec![deletion, update_hold(hold, status), on_pod, on_node]
+    let on_pod = Action::Event(pod_event(observed.pod, "OwnerRetired", "DeleteOwner", note));
+    vec![deletion, Action::update(hold, status), on_pod, on_node]
 }
 
 /// Activates a `Retire` hold without deleting the owner, so that the webhook keeps denying the eviction.
@@ -369,7 +360,7 @@ fn await_node_removal(hold: &HoldView, owner_title: &str) -> Vec<Action> {
         message: format!("waiting for the node to be cordoned before {owner_title} is deleted"),
         ..hold.status.clone()
     };
-    vec![update_hold(hold, status)]
+    vec![Action::update(hold, status)]
 }
 
 /// Activates a `Busy` hold, and keeps the pod's state in its status up to date. Only the activation creates Events.
@@ -406,7 +397,7 @@ fn update_busy_status(hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action
         message,
         ..hold.status.clone()
     };
-    let mut sequence = vec![update_hold(hold, status)];
+    let mut sequence = vec![Action::update(hold, status)];
     if hold.status.phase == Phase::Pending {
         sequence.push(held_event(hold, pod, reason));
         if is_working && hold.spec.reason == HoldReason::Busy {
@@ -419,12 +410,12 @@ fn update_busy_status(hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action
 
 /// Returns the Event that shows a new hold in `kubectl describe pod`.
 fn held_event(hold: &HoldView, pod: &BusyPod, state: &str) -> Action {
-    let evictor = evictor_name(&hold.spec.evictor);
+    let evictor = hold.spec.evictor_name();
     let until = format_time(hold.spec.deadline, hold.spec.requested_at);
     let note = format!(
         "Holding eviction requested by {evictor} while the pod's state is {state}, until {until} at the latest"
     );
-    Action::Event(normal_event(pod, "EvictionHeld", "Hold", note))
+    Action::Event(pod_event(pod, "EvictionHeld", "Hold", note))
 }
 
 /// Returns a warning if the eviction client is known to time out before the hold's deadline.
@@ -438,7 +429,7 @@ fn client_timeout_event(hold: &HoldView, observed: &ObservedPod<'_>) -> Option<A
         "pod's job"
     };
     let note = format!("The drain may time out before the {awaited} finishes: {timeout_warning}");
-    let event = warning_event(observed.pod, "DrainMayNotWait", "Hold", note);
+    let event = pod_event(observed.pod, "DrainMayNotWait", "Hold", note).warning();
     Some(Action::Event(event))
 }
 
@@ -454,14 +445,6 @@ fn node_event(hold: &HoldView, awaited: &str) -> Action {
     Action::Event(Event::held_on_node(hold, note))
 }
 
-fn evictor_name(evictor: &str) -> &str {
-    if evictor.is_empty() {
-        "an unknown client"
-    } else {
-        evictor
-    }
-}
-
 fn release(
     hold: &HoldView,
     pod: &BusyPod,
@@ -471,18 +454,11 @@ fn release(
 ) -> Vec<Action> {
     let note = format!("Hold released: {message}");
     let event = if outcome.is_failure() {
-        warning_event(pod, "HoldExpired", "Release", note)
+        pod_event(pod, "HoldExpired", "Release", note).warning()
     } else {
-        normal_event(pod, "EvictionReleased", "Release", note)
+        pod_event(pod, "EvictionReleased", "Release", note)
     };
 
     let status = hold.status.released(outcome, message, now);
-    vec![update_hold(hold, status), Action::Event(event)]
-}
-
-fn update_hold(hold: &HoldView, status: HoldStatus) -> Action {
-    Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    }
+    vec![Action::update(hold, status), Action::Event(event)]
 }

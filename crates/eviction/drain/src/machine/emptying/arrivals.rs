@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use belay_forecast::{Progress, WorkloadId};
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 
 use super::{Emptying, evictable};
 use crate::machine::context::Context;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use belay_holds::view::{MAX_PENDING, STALL_WAIT};
+use belay_holds::time::{LONGEST_STARTUP, STALL_WAIT};
 use belay_messages::wording::list_at_most;
 use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
@@ -34,7 +34,7 @@ impl Completion {
     /// Returns whether the current check waits for more than a usual detachment of volumes.
     pub(super) fn is_held(self, cx: &Context<'_>) -> bool {
         match self {
-            Self::Volumes(since) => cx.elapsed(since) >= MAX_PENDING,
+            Self::Volumes(since) => cx.elapsed(since) >= LONGEST_STARTUP,
             Self::LiveList(_) => true,
             Self::Confirmed => false,
         }

@@ -1,6 +1,6 @@
 //! The phases from the start of `--exec` until the node is back.
 
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 
 use super::{Execution, NodeRun, Phase};
 use crate::event::EventKind;

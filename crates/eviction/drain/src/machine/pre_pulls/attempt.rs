@@ -1,7 +1,7 @@
 //! Pulls the images on one node, and follows the status of that pull.
 
 use belay_forecast::PlannedPrePull;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_messages::wording::list_at_most;
 use jiff::{SignedDuration, Timestamp};
 

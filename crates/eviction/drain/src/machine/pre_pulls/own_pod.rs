@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use belay_forecast_input::pre_pull_pod::NAME_PREFIX;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod as Manifest;
 

@@ -1,7 +1,7 @@
 //! Decides when one pod's pre-pull starts, how long it delays the eviction, and when it ends.
 
 use belay_forecast::WorkloadId;
-use belay_holds::view::STALL_WAIT;
+use belay_holds::time::STALL_WAIT;
 use belay_kube_rules::PodPhase;
 use jiff::{SignedDuration, Timestamp};
 

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::handover::plan::Input;
 use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
 use crate::view::hold::{HoldStatus, HoldTrigger, Mode, Phase};
 use crate::view::{PodPhase, Startup, Strategy};

@@ -50,14 +50,7 @@ fn restart_changes_the_same_fields_as_a_real_one() {
             slot,
             records,
             raise_min_ready_from,
-            field_manager,
-        } => Some((
-            deployment,
-            slot,
-            records.len(),
-            raise_min_ready_from,
-            field_manager,
-        )),
+        } => Some((deployment, slot, records.len(), raise_min_ready_from)),
         _ => None,
     };
     let real = scene

@@ -3,6 +3,8 @@ use crate::policy::{Consent, Mode};
 use crate::testing::{Scene, cordoned_long_ago, describe_plan};
 use belay_testing::after;
 
+use jiff::SignedDuration;
+
 use super::*;
 
 /// The default policy has detached the only pod, and its ReplicaSet creates none.

@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::scale_target::ScaleTarget;
 use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::{LivePod, Workload, min_ready, situation};
+use crate::time::later;
 use crate::view::PodView;
 use crate::view::cost::Readiness;
 use crate::view::surge::SurgeRecord;
@@ -78,11 +79,6 @@ impl<'a> Capacity<'a> {
         }
     }
 
-    /// Returns whether pods must be ready for longer than `minReadySeconds`, so that endpoints can propagate.
-    pub(super) fn has_propagation_delay(&self) -> bool {
-        self.required_ready_seconds > self.workload.min_ready_seconds()
-    }
-
     pub(super) fn skip_propagation_delay(&mut self) {
         self.required_ready_seconds = self.workload.min_ready_seconds();
     }
@@ -95,21 +91,20 @@ impl<'a> Capacity<'a> {
         }
     }
 
-    fn is_available(&self, pod: &ActivePod<'_>) -> bool {
-        self.is_ready_for(pod, self.workload.min_ready_seconds())
-    }
-
     fn is_ready_for(&self, pod: &ActivePod<'_>, seconds: i32) -> bool {
-        let wait = SignedDuration::from_secs(i64::from(seconds.max(0)));
+        let wait = SignedDuration::from_secs(seconds.into());
         pod.ready_since
-            .is_some_and(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX) <= self.now)
+            .is_some_and(|since| later(since, wait) <= self.now)
     }
 
     /// Counts the available pods that have not been released, on any node.
     pub(super) fn available(&self) -> usize {
         self.pods
             .iter()
-            .filter(|pod| self.is_available(pod) && !self.released_uids.contains(pod.uid))
+            .filter(|pod| {
+                self.is_ready_for(pod, self.workload.min_ready_seconds())
+                    && !self.released_uids.contains(pod.uid)
+            })
             .count()
     }
 

@@ -7,7 +7,7 @@
 
 use super::scale_target::{ScaleTarget, describe_number};
 use super::victim_costs;
-use crate::action::{Action, Event, Reference};
+use crate::action::Action;
 use crate::handover::Workload;
 use crate::handover::plan::{Input, Plan};
 use crate::policy::Mode;
@@ -42,7 +42,11 @@ pub(super) fn end_surge(
             scale_target.name(),
             describe_number(number)
         );
-        steps.push(event(workload, false, "SurgeEnded", "ScaleBack", note));
+        steps.push(Action::Event(workload.event(
+            "SurgeEnded",
+            "ScaleBack",
+            note,
+        )));
     }
 
     // Scale down directly, because an autoscaler takes minutes to do so.
@@ -56,31 +60,10 @@ pub(super) fn end_surge(
             kind: deployment.kind,
             deployment: deployment.object(),
             replicas: record.base,
-            field_manager: None,
         });
     }
 
     steps
-}
-
-/// Returns an Event on the workload.
-pub(super) fn event(
-    workload: &Workload<'_>,
-    warning: bool,
-    reason: &'static str,
-    action: &'static str,
-    note: String,
-) -> Action {
-    let deployment = workload.deployment;
-    Action::Event(Event {
-        namespace: deployment.namespace.clone(),
-        regarding: Reference::workload(deployment),
-        related: None,
-        warning,
-        reason,
-        action,
-        note,
-    })
 }
 
 /// Returns whether an open hold records the start of a handover that is not a restart.
@@ -100,10 +83,7 @@ pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<A
         restarted_at: None,
         ..hold.status.clone()
     };
-    Some(Action::UpdateHold {
-        hold: hold.object(),
-        status,
-    })
+    Some(Action::update(hold, status))
 }
 
 /// Ends any leftover surge after protection was disabled or switched to another method. Once no surge remains, removes

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::capacity::Capacity;
 use super::scale_target::ScaleTarget;
@@ -11,12 +11,11 @@ use crate::drain;
 use crate::handover::hold_status::release;
 use crate::handover::live::LivePod;
 use crate::handover::open_hold::OpenHold;
-use crate::handover::plan::Input;
-use crate::handover::progress::later;
-use crate::handover::{Workload, deadlines};
-use crate::policy::Trigger;
+use crate::handover::plan::{Context, Input, Plan};
+use crate::handover::{Workload, proactive};
+use crate::time::later;
 use crate::view::PodView;
-use crate::view::hold::{HoldTrigger, HoldView, Outcome};
+use crate::view::hold::{HoldView, Outcome};
 use crate::view::surge::SurgeRecord;
 
 pub(super) const ENOUGH_PODS: &str = "enough other pods are available";
@@ -35,31 +34,26 @@ pub(super) struct HeldPods<'a> {
     pub(super) missing_holds: BTreeSet<&'a str>,
     /// Whether a live read is needed to tell if a pod without a hold still exists.
     pub(super) needs_live_pods: bool,
-    /// The time of the latest eviction request for any of these pods, if there is one.
-    last_requested: Option<Timestamp>,
-    /// The longest time without a request that any of their eviction clients needs.
-    abandon_after: SignedDuration,
-    /// Whether one of the pods is on a node that is being removed, and so needs a handover even without requests.
-    has_node_removal: bool,
 }
 
 impl<'a> HeldPods<'a> {
     /// Collects the pods of the surge record and of all holds. `open` are the holds that this reconcile continues.
-    pub(super) fn new(input: &Input<'a>, workload: &Workload<'a>, open: Vec<OpenHold<'a>>) -> Self {
-        let record = ScaleTarget::for_workload(workload).record;
-        let mut pods = match record {
-            Some(record) => Self::from_record(input, workload, record),
-            None => Self::default(),
-        };
-
-        for (hold, victim) in input.holds.iter().copied() {
-            let Some(victim) = victim.filter(|victim| !victim.terminating) else {
-                continue;
+    pub(super) fn new(cx: Context<'a>, open: Vec<OpenHold<'a>>, plan: &Plan) -> Self {
+        let Some(record) = ScaleTarget::for_workload(cx.workload).record else {
+            return Self {
+                open,
+                ..Self::default()
             };
-            if open.iter().any(|open| open.hold.uid == hold.uid) {
-                pods.track_open(input, workload, hold);
-            } else if hold.spec.workload.uid == workload.deployment.uid {
-                pods.track_released(hold, victim, record, input.now);
+        };
+        let mut pods = Self::from_record(cx.input, cx.workload, record);
+
+        for (hold, victim) in cx.input.holds.iter().copied() {
+            let status = plan.status_of(hold);
+            let was_released = status.released_at > Some(record.since)
+                && status.outcome != Some(Outcome::Abandoned)
+                && cx.input.workload_of(hold).is_some();
+            if was_released && let Some(victim) = victim.filter(|victim| !victim.terminating) {
+                pods.released_uids.insert(&victim.uid);
             }
         }
 
@@ -67,38 +61,6 @@ impl<'a> HeldPods<'a> {
             .into_iter()
             .partition(|open| pods.released_uids.contains(&*open.victim.uid));
         pods
-    }
-
-    fn track_open(&mut self, input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) {
-        self.note_request(hold, drain::last_request(hold));
-        // Progress also counts as a request, so that all pods move even if the client asks only once.
-        if let Some(progressed_at) = deadlines::turn_started_at(input, hold) {
-            self.note_request(hold, progressed_at);
-        }
-        self.has_node_removal |= is_for_ongoing_node_removal(workload, hold);
-    }
-
-    /// Tracks a running pod if it was released during the surge, or is released now. A release counts as a request, to give
-    /// the client time to retry.
-    fn track_released(
-        &mut self,
-        hold: &HoldView,
-        victim: &'a PodView,
-        record: Option<&SurgeRecord>,
-        now: Timestamp,
-    ) {
-        let released_at = hold.status.released_at.unwrap_or(now);
-        if record.is_some_and(|record| released_at > record.since) {
-            self.released_uids.insert(&victim.uid);
-        }
-        if self.released_uids.contains(&*victim.uid) {
-            self.note_request(hold, drain::last_request(hold).max(released_at));
-        }
-    }
-
-    fn note_request(&mut self, hold: &HoldView, at: Timestamp) {
-        self.last_requested = self.last_requested.max(Some(at));
-        self.abandon_after = hold.abandon_after(self.abandon_after);
     }
 
     /// Returns the pods that the surge record lists as released, or as awaited although they have no hold. Omits pods
@@ -133,15 +95,6 @@ impl<'a> HeldPods<'a> {
             }
             pods.missing_holds.insert(uid);
         }
-
-        pods.has_node_removal = pods
-            .missing_holds
-            .iter()
-            .any(|uid| will_be_recreated(input, workload, uid));
-        // For a pod whose hold was deleted, the start of the surge is the only known request time.
-        if pods.has_released_or_missing() {
-            pods.last_requested = Some(record.since);
-        }
         pods
     }
 
@@ -150,13 +103,36 @@ impl<'a> HeldPods<'a> {
         !self.released_uids.is_empty() || !self.missing_holds.is_empty()
     }
 
-    /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
-    pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
-        if self.has_node_removal {
-            return None;
+    /// Returns whether no hold is open, and the drains of the pods that are released or have no hold are over.
+    pub(super) fn are_drains_over(
+        &self,
+        cx: Context<'_>,
+        record: &SurgeRecord,
+        plan: &mut Plan,
+    ) -> bool {
+        // The hold of a pod whose node is being removed is about to be recreated.
+        let gets_hold = |pod: &PodView| {
+            let node = pod.node.as_deref().unwrap_or_default();
+            self.missing_holds.contains(&*pod.uid) && proactive::is_triggered_by_node(cx, node)
+        };
+        if !self.open.is_empty()
+            || !self.awaiting_scale_down.is_empty()
+            || cx.workload.active_pods().any(gets_hold)
+        {
+            return false;
         }
-        let abandon_after = input.rules.abandon_after.max(self.abandon_after);
-        self.last_requested.map(|last| later(last, abandon_after))
+
+        // For a pod whose hold was deleted, the start of the surge is the only known request. A release counts as a
+        // request, to give the client time to retry.
+        let pause = cx.input.rules.abandon_after;
+        let mut end = later(record.since, pause);
+        for (hold, _) in &cx.input.holds {
+            if self.released_uids.contains(&*hold.spec.victim_uid) {
+                let last = drain::last_request(hold).max(hold.status.released_at.unwrap_or(cx.now));
+                end = end.max(later(last, hold.abandon_after(pause)));
+            }
+        }
+        plan.is_due(end, cx.now)
     }
 }
 
@@ -191,34 +167,6 @@ fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
 fn is_running_live(live: &[LivePod], uid: &str) -> bool {
     live.iter()
         .any(|live| live.pod.is_active() && &*live.pod.uid == uid)
-}
-
-/// Returns whether the hold continues without eviction requests because its node is being removed.
-fn is_for_ongoing_node_removal(workload: &Workload<'_>, hold: &HoldView) -> bool {
-    let is_proactive = hold.spec.trigger == HoldTrigger::NodeRemoval
-        && has_proactive_signal(workload, &hold.spec.victim_node);
-    is_proactive || drain::is_requested_by_karpenter(hold)
-}
-
-/// Returns whether the node has a removal signal other than Belay's own taint, which starts no proactive handover.
-fn has_proactive_signal(workload: &Workload<'_>, node: &str) -> bool {
-    workload
-        .node_removals
-        .get(node)
-        .is_some_and(|removal| !removal.is_own_command())
-}
-
-/// Returns whether the pod's hold will be recreated because its node is being removed. The surge continues meanwhile.
-fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
-    let is_proactive = input
-        .protection
-        .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
-    let node = workload
-        .pods
-        .iter()
-        .find(|pod| &*pod.uid == uid)
-        .and_then(|pod| pod.node.as_deref());
-    is_proactive && node.is_some_and(|node| has_proactive_signal(workload, node))
 }
 
 /// Releases the hold because enough other pods are available.

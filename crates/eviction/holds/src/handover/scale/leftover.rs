@@ -24,28 +24,18 @@ pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
             "{} was restored to {number}: the workload that it was raised for was deleted or is no longer the target",
             scale_target.field()
         );
-        steps.push(surge_ended_event(autoscaler, note));
+        let object = &autoscaler.object;
+        let regarding = Reference::scaler(autoscaler.scaler_kind, &object.name, &object.uid);
+        let event = Event::new(
+            &object.namespace,
+            regarding,
+            "SurgeEnded",
+            "ScaleBack",
+            note,
+        );
+        steps.push(Action::Event(event));
     }
     steps
-}
-
-fn surge_ended_event(autoscaler: &AutoscalerView, note: String) -> Action {
-    let object = &autoscaler.object;
-    Action::Event(Event {
-        namespace: object.namespace.clone(),
-        regarding: Reference {
-            api_version: autoscaler.scaler_kind.api_version(),
-            kind: autoscaler.scaler_kind.kind(),
-            name: object.name.clone(),
-            uid: object.uid.clone(),
-            field: None,
-        },
-        related: None,
-        warning: false,
-        reason: "SurgeEnded",
-        action: "ScaleBack",
-        note,
-    })
 }
 
 #[cfg(test)]

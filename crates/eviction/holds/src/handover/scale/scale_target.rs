@@ -1,5 +1,7 @@
 //! The field that controls a workload's replica count: its own `spec.replicas`, or its autoscaler's minimum.
 
+use jiff::Timestamp;
+
 use crate::action::Action;
 use crate::handover::Workload;
 use crate::view::surge::SurgeRecord;
@@ -94,6 +96,30 @@ impl<'a> ScaleTarget<'a> {
         replicas.max(self.number.unwrap_or(0))
     }
 
+    /// Returns the record of a surge that starts now for the `awaited` pods. It adds `wanted` replicas, as far as the
+    /// autoscaler's maximum allows.
+    pub(super) fn new_record(
+        &self,
+        deployment: &DeploymentView,
+        wanted: i32,
+        awaited: Vec<String>,
+        now: Timestamp,
+    ) -> SurgeRecord {
+        let base = self.base(deployment.replicas);
+        SurgeRecord {
+            workload: deployment.uid.clone(),
+            original: self.number,
+            base,
+            floor: base,
+            surge: wanted.min(self.maximum.saturating_sub(base)).max(0),
+            awaited,
+            released: Vec::new(),
+            since: now,
+            revision: deployment.revision,
+            renewed: false,
+        }
+    }
+
     /// Returns whether another client changed the field after Belay raised it.
     pub(super) fn was_changed(&self) -> bool {
         self.record
@@ -118,7 +144,7 @@ impl<'a> ScaleTarget<'a> {
         if is_from_releases { excess } else { 0 }
     }
 
-    /// Returns the action that writes the field and the record. [`super::super::reconcile`] sets its field manager.
+    /// Returns the action that writes the field and the record.
     pub(super) fn write(&self, number: Option<i32>, record: Option<SurgeRecord>) -> Action {
         let scaler_kind = self.scaler_kind;
         let object = self.object.clone();
@@ -134,7 +160,6 @@ impl<'a> ScaleTarget<'a> {
                 object,
                 number,
                 record,
-                field_manager: None,
             }
         }
     }
@@ -157,6 +182,17 @@ impl<'a> ScaleTarget<'a> {
     pub(super) fn name(&self) -> String {
         format!("{} {}", self.scaler_kind.kind(), self.object.name)
     }
+}
+
+/// Returns the write that starts a surge for one pod.
+pub(in crate::handover) fn first_write(
+    workload: &Workload<'_>,
+    uid: &str,
+    now: Timestamp,
+) -> Action {
+    let scale_target = ScaleTarget::for_workload(workload);
+    let record = scale_target.new_record(workload.deployment, 1, vec![uid.to_owned()], now);
+    scale_target.write(record.field_value(), Some(record))
 }
 
 /// Returns the replica count that the workload has once its surge has ended.

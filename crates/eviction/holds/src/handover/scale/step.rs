@@ -9,22 +9,20 @@
 
 use std::collections::BTreeSet;
 
-use jiff::Timestamp;
-
 use super::capacity::{Capacity, is_recorded_as_released, is_released_by_surge};
-use super::ending::{end_surge, event, forget_surge, refers_to_surge};
+use super::ending::{end_surge, forget_surge, refers_to_surge};
 use super::holds::{self, HeldPods};
 use super::scale_target::ScaleTarget;
 use super::victim_costs;
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::awaited::{Awaited, check_rolled_out};
-use crate::handover::hold_status::{ABANDONED, release};
+use crate::handover::hold_status::release;
 use crate::handover::open_hold::{self, Method, OpenHold};
-use crate::handover::plan::{Input, Plan};
+use crate::handover::plan::{Context, Plan};
 use crate::handover::progress::REJECTED_WAIT;
-use crate::handover::{LivePod, Workload, min_ready, proactive};
-use crate::policy::{Settings, Unsupported};
+use crate::handover::{LivePod, min_ready};
+use crate::policy::Unsupported;
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
 use crate::view::surge::{Stage, SurgeRecord};
 use crate::view::{PodView, ScaleDownMark};
@@ -33,40 +31,17 @@ const NO_HELD_PODS: &str = "no held pods remain";
 
 /// The state used by one reconcile.
 struct ScaleReconciler<'a> {
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
+    cx: Context<'a>,
     scale_target: ScaleTarget<'a>,
     victims: HeldPods<'a>,
     /// Computed from the cache.
     capacity: Capacity<'a>,
-    /// `surgeReplicas`.
-    max_surge: i32,
-    /// The reason a surge cannot start, if any.
-    unsupported: Option<Unsupported>,
-    now: Timestamp,
 }
 
 pub(in crate::handover) struct Scale<'a> {
-    input: &'a Input<'a>,
-    workload: &'a Workload<'a>,
-    settings: &'a Settings,
+    pub(in crate::handover) cx: Context<'a>,
     /// How many holds this reconcile has released for [`holds::spare_pods`].
-    spare_pods_used: usize,
-}
-
-impl<'a> Scale<'a> {
-    pub(in crate::handover) fn new(
-        input: &'a Input<'a>,
-        workload: &'a Workload<'a>,
-        settings: &'a Settings,
-    ) -> Self {
-        Self {
-            input,
-            workload,
-            settings,
-            spare_pods_used: 0,
-        }
-    }
+    pub(in crate::handover) spare_pods_used: usize,
 }
 
 impl<'a> Method<'a> for Scale<'a> {
@@ -74,17 +49,17 @@ impl<'a> Method<'a> for Scale<'a> {
     fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> open_hold::Stage {
         let replaced = open_hold::Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
 
-        if let Some(record) = ScaleTarget::for_workload(self.workload).record {
+        if let Some(record) = ScaleTarget::for_workload(self.cx.workload).record {
             let is_late =
-                is_recorded_as_released(record, &pod.uid) && self.input.now >= hold.spec.deadline;
-            if is_late || is_released_by_surge(self.workload, &pod.uid) {
+                is_recorded_as_released(record, &pod.uid) && self.cx.now >= hold.spec.deadline;
+            if is_late || is_released_by_surge(self.cx.workload, &pod.uid) {
                 return replaced;
             }
-            return open_hold::Stage::InSurge;
+            return open_hold::Stage::Unfinished;
         }
 
-        let has_spare_pod = self.workload.supported(self.settings).is_err()
-            && holds::spare_pods(self.input, self.workload, hold) > self.spare_pods_used;
+        let has_spare_pod = self.cx.unsupported().is_some()
+            && holds::spare_pods(self.cx.input, self.cx.workload, hold) > self.spare_pods_used;
         if has_spare_pod {
             self.spare_pods_used += 1;
             return replaced;
@@ -93,44 +68,35 @@ impl<'a> Method<'a> for Scale<'a> {
     }
 
     fn has_removed(&self, hold: &HoldView) -> bool {
-        let now = self.input.now;
-        let Some(record) = ScaleTarget::for_workload(self.workload).record else {
+        let now = self.cx.now;
+        let Some(record) = ScaleTarget::for_workload(self.cx.workload).record else {
             return hold.status.restarted_at.is_some()
-                && holds::is_fully_available(self.workload, now);
+                && holds::is_fully_available(self.cx.workload, now);
         };
 
         let uid = &hold.spec.victim_uid;
         let released_uids = record.released.iter().map(String::as_str).collect();
         is_recorded_as_released(record, uid)
-            || Capacity::from_cache(self.workload, released_uids, now).suffices_without(uid, record)
+            || Capacity::from_cache(self.cx.workload, released_uids, now)
+                .suffices_without(uid, record)
     }
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
-        let Self {
-            input,
-            workload,
-            settings,
-            ..
-        } = *self;
-        let victims = HeldPods::new(input, workload, holds);
+        let cx = self.cx;
+        let victims = HeldPods::new(cx, holds, plan);
 
-        let mut capacity = Capacity::from_cache(workload, victims.released_uids.clone(), input.now);
-        if capacity.has_propagation_delay()
-            && let Some(next) = victims.open.first()
-            && !min_ready::has_time_to_wait(next.hold, input.now, plan)
+        let mut capacity = Capacity::from_cache(cx.workload, victims.released_uids.clone(), cx.now);
+        if let Some(next) = victims.open.first()
+            && !min_ready::has_time_to_wait(next.hold, cx.now, plan)
         {
             capacity.skip_propagation_delay();
         }
 
         let reconciler = ScaleReconciler {
-            input,
-            workload,
-            scale_target: ScaleTarget::for_workload(workload),
+            cx,
+            scale_target: ScaleTarget::for_workload(cx.workload),
             victims,
             capacity,
-            max_surge: settings.surge_replicas.max(1),
-            unsupported: workload.supported(settings).err(),
-            now: input.now,
         };
         reconciler.run(plan);
     }
@@ -154,8 +120,8 @@ fn can_release(capacity: &Capacity<'_>, record: &SurgeRecord, open: &OpenHold<'_
 impl ScaleReconciler<'_> {
     /// Plans the surge's next step, and updates the holds in [`HeldPods::open`] that this step does not write.
     fn run(&self, plan: &mut Plan) {
-        let must_end = self.unsupported.is_some_and(Unsupported::ends_holds);
-        let stray_surges = ScaleTarget::stray_surges(self.workload);
+        let must_end = self.cx.unsupported().is_some_and(Unsupported::ends_holds);
+        let stray_surges = ScaleTarget::stray_surges(self.cx.workload);
 
         let surge_actions = match self.scale_target.record {
             _ if !stray_surges.is_empty() => self.undo_stray_surges(&stray_surges),
@@ -165,20 +131,15 @@ impl ScaleReconciler<'_> {
             Some(record) => self.continue_surge(record, plan),
         };
 
-        let updated_hold_uids: BTreeSet<&str> = surge_actions
-            .iter()
-            .filter_map(|action| match action {
-                Action::UpdateHold { hold, .. } => Some(hold.uid.as_str()),
-                _ => None,
-            })
-            .collect();
-        for open in &self.victims.open {
-            if !updated_hold_uids.contains(open.hold.uid.as_str()) {
-                plan.add(self.wait(open.clone()));
-            }
+        let updates = |open: &OpenHold<'_>| {
+            let mut actions = surge_actions.iter();
+            actions.any(|action| matches!(action, Action::UpdateHold { hold, .. } if hold.uid == open.hold.uid))
+        };
+        for open in self.victims.open.iter().filter(|open| !updates(open)) {
+            plan.add(self.wait(open.clone()));
         }
         if !self.victims.open.is_empty() {
-            min_ready::wake_when_available(self.workload, plan, self.now);
+            min_ready::wake_when_available(self.cx.workload, plan, self.cx.now);
         }
 
         plan.add(surge_actions);
@@ -191,21 +152,21 @@ impl ScaleReconciler<'_> {
             "this object no longer controls the replica count of the workload it was raised for";
         let mut steps = self.forget_surge_in_holds();
         for scale_target in stray_surges {
-            steps.extend(end_surge(self.workload, scale_target, why));
+            steps.extend(end_surge(self.cx.workload, scale_target, why));
         }
         steps
     }
 
     /// Reconciles a workload that has no surge record.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
-        victim_costs::clear_marks(self.workload, self.input.live, plan, self.now);
+        victim_costs::clear_marks(self.cx.workload, self.cx.input.live, plan, self.cx.now);
 
         let interrupted: Vec<&HoldView> = self
             .victims
             .open
             .iter()
             .map(|open| open.hold)
-            .filter(|hold| refers_to_surge(self.workload, hold))
+            .filter(|hold| refers_to_surge(self.cx.workload, hold))
             .collect();
         if interrupted.is_empty() {
             return self.start_surge();
@@ -225,18 +186,15 @@ impl ScaleReconciler<'_> {
         if hold.status.reverted_at.is_some() {
             let why =
                 "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
-            return release(hold, Outcome::Reverted, why, self.now);
+            return release(hold, Outcome::Reverted, why, self.cx.now);
         }
 
         let status = HoldStatus {
             restarted_at: None,
-            reverted_at: Some(self.now),
+            reverted_at: Some(self.cx.now),
             ..hold.status.clone()
         };
-        vec![Action::UpdateHold {
-            hold: hold.object(),
-            status,
-        }]
+        vec![Action::update(hold, status)]
     }
 
     /// Starts a surge for the open holds. Returns no actions during a rollout, if the workload is unsupported, or if
@@ -246,30 +204,22 @@ impl ScaleReconciler<'_> {
             .victims
             .open
             .iter()
-            .filter(|open| check_rolled_out(self.workload, open.victim, self.now).is_ok())
+            .filter(|open| check_rolled_out(self.cx.workload, open.victim, self.cx.now).is_ok())
             .collect();
         let Some(first) = eligible.first() else {
             return Vec::new();
         };
 
-        let base = self.scale_target.base(self.workload.deployment.replicas);
-        let surge = self.desired_surge(eligible.len(), base);
-        if surge <= 0 || self.unsupported.is_some() {
+        let wanted = self.desired_surge(eligible.len(), 0);
+        let deployment = self.cx.workload.deployment;
+        let mut record =
+            self.scale_target
+                .new_record(deployment, wanted, self.awaited_uids(None), self.cx.now);
+        if !record.is_raised() || self.cx.unsupported().is_some() {
             return Vec::new();
         }
+        record.floor = self.capacity.floor(record.base);
 
-        let record = SurgeRecord {
-            workload: self.workload.deployment.uid.clone(),
-            original: self.scale_target.number,
-            base,
-            floor: self.capacity.floor(base),
-            surge,
-            awaited: self.awaited_uids(None),
-            released: Vec::new(),
-            since: self.now,
-            revision: self.workload.deployment.revision,
-            renewed: false,
-        };
         let note = format!(
             "Raising {} of {} to {} to replace pod {} on node {} before it is evicted",
             self.scale_target.field(),
@@ -279,15 +229,13 @@ impl ScaleReconciler<'_> {
             first.hold.spec.victim_node
         );
 
-        let mut steps = first.confirm(self.workload);
+        let mut steps = first.confirm();
         steps.push(self.scale_target.write(Some(record.raised()), Some(record)));
-        steps.push(event(
-            self.workload,
-            false,
+        steps.push(Action::Event(self.cx.workload.event(
             "HandoverStarted",
             "Surge",
             note,
-        ));
+        )));
         steps
     }
 
@@ -300,24 +248,21 @@ impl ScaleReconciler<'_> {
         {
             open.status.restarted_at.get_or_insert(record.since);
         }
-        open.update(self.workload)
+        open.update()
     }
 
     /// Returns how many replicas to add for `victims` held pods.
     fn desired_surge(&self, victims: usize, base: i32) -> i32 {
         let victims = i32::try_from(victims).unwrap_or(i32::MAX);
         victims
-            .min(self.max_surge)
+            .min(self.cx.settings.surge_replicas.max(1))
             .min(self.scale_target.maximum.saturating_sub(base))
     }
 
     /// Advances a surge whose scaled field no other client has changed.
     fn continue_surge(&self, record: &SurgeRecord, plan: &mut Plan) -> Vec<Action> {
-        if let Some(at) = self.victims.abandoned_at(self.input) {
-            if self.now >= at {
-                return self.abandon_surge();
-            }
-            plan.wake(at);
+        if self.victims.are_drains_over(self.cx, record, plan) {
+            return self.end("evictions of the held pods are no longer being requested");
         }
         // A surge pod that is not ready uses up a budget, which would then deny the released pods' evictions.
         if self.is_surge_useless(record) {
@@ -335,11 +280,11 @@ impl ScaleReconciler<'_> {
         }
 
         let are_marks_synced = victim_costs::sync_marks(
-            self.workload,
-            self.input.live,
+            self.cx.workload,
+            self.cx.input.live,
             &self.marks(record),
             plan,
-            self.now,
+            self.cx.now,
         );
 
         if record.is_raised() {
@@ -352,27 +297,13 @@ impl ScaleReconciler<'_> {
             }
         }
 
-        let Some(live) = self.input.live else {
+        let Some(live) = self.cx.input.live else {
             if self.needs_live_pods(record) {
                 plan.needs_live_pods = true;
             }
             return Vec::new();
         };
         self.release_or_scale_down(record, live, are_marks_synced)
-    }
-
-    /// Ends the surge and its open holds, because their evictions are no longer being requested.
-    fn abandon_surge(&self) -> Vec<Action> {
-        let mut steps = self.end("evictions of the held pods are no longer being requested");
-        for OpenHold { hold, .. } in &self.victims.open {
-            if is_unrequested(hold) {
-                steps.extend(proactive::cancel_handover(self.workload, hold));
-            } else {
-                let why = hold.status.ending_message(ABANDONED);
-                steps.extend(release(hold, Outcome::Abandoned, &why, self.now));
-            }
-        }
-        steps
     }
 
     /// Scales up for the next held pods, after the released pods are gone. If that is not possible, waits or ends the
@@ -435,7 +366,7 @@ impl ScaleReconciler<'_> {
             .clone()
             .find(|open| self.is_release_rejected(open.hold));
         if let Some(next) = rejected {
-            return holds::handed_over(next.hold, self.now);
+            return holds::handed_over(next.hold, self.cx.now);
         }
 
         if !are_marks_synced {
@@ -470,13 +401,14 @@ impl ScaleReconciler<'_> {
 
     /// Scales the workload down in place of its lagging autoscaler, and releases the holds that were waiting for that.
     fn follow_lowered_minimum(&self, live: &[LivePod]) -> Vec<Action> {
-        let deployment = self.workload.deployment;
+        let deployment = self.cx.workload.deployment;
         let lag = self.scale_target.lag(deployment);
         let scale_down_by = self.removable(live, &self.victims.released_uids, lag);
         let replicas = deployment.replicas - scale_down_by;
 
         // Until KEDA has lowered its HorizontalPodAutoscaler's minimum, that autoscaler would add the replica again.
         let generated_minimum = self
+            .cx
             .workload
             .autoscaler
             .and_then(|autoscaler| autoscaler.generated_minimum);
@@ -491,18 +423,17 @@ impl ScaleReconciler<'_> {
                 kind: deployment.kind,
                 deployment: deployment.object(),
                 replicas,
-                field_manager: None,
             });
         }
         for due in &self.victims.awaiting_scale_down {
-            steps.extend(holds::handed_over(due.hold, self.now));
+            steps.extend(holds::handed_over(due.hold, self.cx.now));
         }
         steps
     }
 
     /// Returns how many replicas, up to `max`, can be removed so that only pods in `uids` are deleted.
     fn removable(&self, live: &[LivePod], uids: &BTreeSet<&str>, max: i32) -> i32 {
-        victim_costs::removable(self.workload, live, uids, max, self.now)
+        victim_costs::removable(self.cx.workload, live, uids, max, self.cx.now)
     }
 
     /// Returns whether the write that precedes a release fails. The client must then evict the pod.
@@ -510,21 +441,16 @@ impl ScaleReconciler<'_> {
         let has_lasted = hold
             .status
             .wait
-            .is_some_and(|wait| self.now.duration_since(wait.since) >= REJECTED_WAIT);
-        let is_refused = self.input.refused.is_some() && !is_unrequested(hold);
+            .is_some_and(|wait| self.cx.now.duration_since(wait.since) >= REJECTED_WAIT);
+        let is_refused = self.cx.input.refused.is_some() && !is_unrequested(hold);
         is_refused || (awaits_turn(hold) && has_lasted)
     }
 
     /// Returns whether only released pods remain, and the surge does not replace them: either their holds have failed, or
     /// they were released for other pods, and a scale-down would remove only surge pods that are not ready.
     fn is_surge_useless(&self, record: &SurgeRecord) -> bool {
-        let HeldPods {
-            open,
-            released_uids,
-            missing_holds,
-            ..
-        } = &self.victims;
-        let is_waited_for = !open.is_empty() || !missing_holds.is_empty();
+        let released_uids = &self.victims.released_uids;
+        let is_waited_for = !self.victims.open.is_empty() || !self.victims.missing_holds.is_empty();
         if is_waited_for || released_uids.is_empty() {
             return false;
         }
@@ -532,7 +458,7 @@ impl ScaleReconciler<'_> {
         let is_unused = |pod: &&PodView| {
             pod.ready_since.is_none() && pod.created_at.as_second() >= record.since.as_second()
         };
-        let unused = self.workload.active_pods().filter(is_unused).count();
+        let unused = self.cx.workload.active_pods().filter(is_unused).count();
         let is_unneeded =
             record.is_raised() && i32::try_from(unused).is_ok_and(|unused| unused >= record.surge);
 
@@ -540,7 +466,7 @@ impl ScaleReconciler<'_> {
     }
 
     fn has_failed_hold(&self, victim_uid: &str) -> bool {
-        self.input.holds.iter().any(|(hold, _)| {
+        self.cx.input.holds.iter().any(|(hold, _)| {
             hold.spec.victim_uid == victim_uid
                 && hold.status.outcome.is_some_and(Outcome::is_failure)
         })
@@ -573,19 +499,19 @@ impl ScaleReconciler<'_> {
     /// Returns whether a released pod is still running because the autoscaler has not yet followed its lowered minimum.
     fn is_autoscaler_lagging(&self) -> bool {
         !self.victims.released_uids.is_empty()
-            && self.scale_target.lag(self.workload.deployment) > 0
+            && self.scale_target.lag(self.cx.workload.deployment) > 0
     }
 
     /// Returns whether the replica count follows the surge. It does not if an autoscaler has scaled higher for load.
     fn replicas_follow_surge(&self, record: &SurgeRecord) -> bool {
         !self.scale_target.scaler_kind.is_autoscaler()
-            || self.workload.deployment.replicas == record.raised()
+            || self.cx.workload.deployment.replicas == record.raised()
     }
 
     /// Returns whether a scale-down is in progress. Scaling up now would cancel it.
     fn is_scaling_down(&self) -> bool {
-        let pods = self.workload.active_pods().count();
-        let replicas = self.workload.deployment.replicas;
+        let pods = self.cx.workload.active_pods().count();
+        let replicas = self.cx.workload.deployment.replicas;
         let is_removing = i32::try_from(pods).is_ok_and(|pods| pods > replicas);
         !self.victims.released_uids.is_empty() && (is_removing || self.is_autoscaler_lagging())
     }
@@ -647,7 +573,7 @@ impl ScaleReconciler<'_> {
         let mut steps = vec![self.scale_down(record, scale_down_by, Some(&next.victim.uid))];
         // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
         if scale_down_by == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
-            steps.extend(holds::handed_over(next.hold, self.now));
+            steps.extend(holds::handed_over(next.hold, self.cx.now));
         }
         steps
     }
@@ -679,7 +605,7 @@ impl ScaleReconciler<'_> {
             return self.end("Belay ended the surge");
         }
 
-        let replicas = self.workload.deployment.replicas;
+        let replicas = self.cx.workload.deployment.replicas;
         // After an autoscaler's minimum is reverted, the replica count still includes the surge pods.
         let is_raised =
             self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
@@ -690,7 +616,9 @@ impl ScaleReconciler<'_> {
 
         if surge <= 0 && record.stage() == Stage::Raised {
             // The new value leaves no capacity for a surge. The holds remain open and wait for the pods that it adds.
-            return self.forget_and_end("the autoscaler's maximum allows no further replica");
+            let mut steps = self.forget_surge_in_holds();
+            steps.extend(self.end("the autoscaler's maximum allows no further replica"));
+            return steps;
         }
         if record.stage() == Stage::Renewed {
             return self.give_up_after_second_change();
@@ -715,7 +643,12 @@ impl ScaleReconciler<'_> {
         vec![
             self.scale_target
                 .write(Some(renewed.raised()), Some(renewed)),
-            event(self.workload, true, "SurgeRenewed", "Surge", note),
+            Action::Event(
+                self.cx
+                    .workload
+                    .event("SurgeRenewed", "Surge", note)
+                    .warning(),
+            ),
         ]
     }
 
@@ -724,27 +657,20 @@ impl ScaleReconciler<'_> {
         let why = "the replica count was overwritten twice; check whether a GitOps tool resets it";
         let mut steps = vec![self.scale_target.write(self.scale_target.number, None)];
         for open in &self.victims.open {
-            steps.extend(release(open.hold, Outcome::Reverted, why, self.now));
+            steps.extend(release(open.hold, Outcome::Reverted, why, self.cx.now));
         }
         steps
     }
 
     fn end(&self, why: &str) -> Vec<Action> {
-        end_surge(self.workload, &self.scale_target, why)
-    }
-
-    /// Ends the surge, and lets the open holds continue without it.
-    fn forget_and_end(&self, why: &str) -> Vec<Action> {
-        let mut steps = self.forget_surge_in_holds();
-        steps.extend(self.end(why));
-        steps
+        end_surge(self.cx.workload, &self.scale_target, why)
     }
 
     fn forget_surge_in_holds(&self) -> Vec<Action> {
         self.victims
             .open
             .iter()
-            .filter_map(|open| forget_surge(self.workload, open.hold))
+            .filter_map(|open| forget_surge(self.cx.workload, open.hold))
             .collect()
     }
 }

@@ -7,7 +7,7 @@ use crate::action::Action;
 use crate::handover::plan::{Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Workload};
-use crate::node_removal::{NodeRemoval, SignalSummary};
+use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Trigger};
 use crate::testing::{OLD, Scene, VICTIM, describe_plan, hold, pod};
 use crate::view::Strategy;
@@ -478,7 +478,7 @@ proptest! {
             let soft = if last == Some(Some(false)) && soft == Some(false) { None } else { soft };
             last = Some(soft);
             let now = case.scene.now;
-            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, ..SignalSummary::default() });
+            let judged = soft.map(|soft| NodeRemoval { by: "a signal".into(), soft, ..NodeRemoval::default() });
             case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             prop_assert_eq!(case.deadlines(), []);
             // Reconcile again just before the signal changes.
@@ -501,7 +501,7 @@ proptest! {
         let mut restarts = 0;
         for (soft, seconds) in pattern {
             let now = case.scene.now;
-            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, ..SignalSummary::default() });
+            let judged = soft.map(|soft| NodeRemoval { by: "a signal".into(), soft, ..NodeRemoval::default() });
             case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             case.scene.now = now + SignedDuration::from_secs(seconds);
             for _ in 0..2 {

@@ -129,9 +129,12 @@ fn restart_includes_preconditions_and_record() {
             ..record()
         }],
         raise_min_ready_from: None,
-        field_manager: Some("flux-client-side-apply".into()),
     };
     assert_eq!(patch, &expected);
+    assert_eq!(
+        plan.field_manager.as_deref(),
+        Some("flux-client-side-apply")
+    );
     assert_eq!(
         plan.wake_at,
         Some(after(63)),
@@ -163,7 +166,7 @@ fn eviction_held_event_reports_user_and_deadline() {
          the hold ends by 14:10:00Z at the latest"
     );
     assert_eq!(uid, "web-7d9f-x-uid");
-    assert!(note("").0.contains("requested by an unknown user"));
+    assert!(note("").0.contains("requested by an unknown client"));
 }
 
 /// Applies the planned status updates to the scene's hold.

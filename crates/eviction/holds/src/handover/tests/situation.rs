@@ -1,24 +1,28 @@
 //! The state of a workload relative to one held pod.
 
-use crate::handover::Situation;
+use crate::handover::awaited::Awaited;
+use crate::handover::restart;
 use crate::handover::situation::Replacement;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, pod, replica_set};
 use crate::view::{PodPhase, PodView, Strategy};
 use belay_testing::after;
 
-fn describe_situation(situation: &Situation<'_>) -> String {
-    match situation {
-        Situation::Served { by } => format!("Served by {}", by.name),
-        Situation::Unobserved => "Unobserved".into(),
-        Situation::Rolling(replacement) => format!("Rolling: {}", replacement.reason()),
-        Situation::Settling => "Settling".into(),
-        Situation::Steady => "Steady".into(),
+fn describe_situation(scene: &Scene) -> String {
+    let workload = scene.workload();
+    if let Some(pod) = restart::served_by(&workload, &scene.pods[0], scene.now) {
+        return format!("Served by {}", pod.name);
+    }
+    match restart::awaited(&workload, &scene.pods[0], scene.now) {
+        Awaited::Rolling(replacement) => format!("Rolling: {}", replacement.reason()),
+        Awaited::Rollout => "Settling".into(),
+        Awaited::Restart | Awaited::NodeRemoval => "Steady".into(),
+        other => format!("{other:?}"),
     }
 }
 
 fn check(table: Vec<(&str, Scene, &str)>) {
     for (name, scene, expected) in table {
-        assert_eq!(describe_situation(&scene.situation()), expected, "{name}");
+        assert_eq!(describe_situation(&scene), expected, "{name}");
     }
 }
 
@@ -202,24 +206,21 @@ fn reason_describes_most_advanced_replacement() {
         let mut scene = Scene::rolling();
         scene.deployment.min_ready_seconds = 10;
         scene.pods.extend(order[first..].iter().cloned());
-        assert_eq!(
-            describe_situation(&scene.situation()),
-            format!("Rolling: {reason}")
-        );
+        assert_eq!(describe_situation(&scene), format!("Rolling: {reason}"));
         scene.pods[1..].reverse();
         assert_eq!(
-            describe_situation(&scene.situation()),
+            describe_situation(&scene),
             format!("Rolling: {reason}"),
             "in the other order"
         );
     }
     let recreate = Scene::rolling().with(|scene| scene.deployment.strategy = Strategy::Recreate);
     assert_eq!(
-        recreate.situation(),
-        Situation::Rolling(Replacement::AfterTermination)
+        restart::awaited(&recreate.workload(), &recreate.pods[0], recreate.now),
+        Awaited::Rolling(Replacement::AfterTermination)
     );
     assert_eq!(
-        describe_situation(&Scene::starting().situation()),
+        describe_situation(&Scene::starting()),
         "Rolling: ReplacementStarting",
         "{REPLACEMENT}"
     );

@@ -1,3 +1,7 @@
+use std::time::Duration;
+
+use jiff::SignedDuration;
+
 use super::*;
 use crate::testing;
 
@@ -42,7 +46,7 @@ fn transient_allow_reasons_may_be_stale() {
         (Answer::Allow(Allowed::Idle), young, false),
         (Answer::Allow(Allowed::NotSynced), young, false),
         (
-            Answer::Hold(Held::for_stale_cache(&serving(), old, young)),
+            Answer::Hold(Held::new("web", "NotSeenYet", String::new(), old, young)),
             young,
             false,
         ),

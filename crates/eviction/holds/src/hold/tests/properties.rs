@@ -214,7 +214,7 @@ proptest! {
                 let (begun, limit) = *first.get_or_insert((uptime, u64::from(question.deadline_seconds)));
                 prop_assert!(uptime - begun < limit, "held for {} s, the limit being {limit} s", uptime - begun);
                 let recorded = hold.is_some() || record.is_some();
-                prop_assert!(recorded || uptime - begun < UNRECORDED_GRACE.as_secs());
+                prop_assert!(recorded || uptime - begun < COMPONENT_WAIT.unsigned_abs().as_secs());
                 for deadline in deadlines.into_iter().flatten() {
                     prop_assert!(now.wall < deadline && held.deadline <= deadline);
                 }

@@ -1,7 +1,6 @@
 //! Invariants that are checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::World;
 use super::belay::{EvictionAttempt, is_release};
@@ -9,7 +8,8 @@ use super::cluster::ClusterState;
 use crate::answer::{Allowed, Answer};
 use crate::drain::{DEFAULT_ABANDON_AFTER, Drain};
 use crate::handover::Plan;
-use crate::hold::{Decision, UNRECORDED_GRACE};
+use crate::hold::Decision;
+use crate::time::COMPONENT_WAIT;
 use crate::view::PodView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Outcome};
@@ -271,7 +271,7 @@ impl World {
                 now.wall
             );
         }
-        let grace = Duration::as_secs(&UNRECORDED_GRACE) as i64;
+        let grace = COMPONENT_WAIT.as_secs();
         assert!(
             hold.is_some() || record.is_some() || self.time - replica_first_held_at < grace,
             "held without a record"

@@ -8,7 +8,7 @@ use super::users::UserAction;
 use super::{Config, World};
 use crate::evictors::{CLUSTER_AUTOSCALER, Evictor, KARPENTER};
 use crate::handover::plan::Outlook;
-use crate::node_removal::{NodeRemoval, SignalSummary};
+use crate::node_removal::NodeRemoval;
 use crate::policy::OnFailure;
 use crate::view::{PodPhase, Starting, Startup};
 use belay_testing::{after, runner};
@@ -93,12 +93,12 @@ impl BadNight {
         world.api.pods[0].view.startup = Startup::Took(10);
         world.apply_user_action(UserAction::Cordon(0));
 
-        let signals = SignalSummary {
+        let signals = NodeRemoval {
             tainted_by: self.autoscaler,
             deadline: self
                 .node_deadline
                 .map(|seconds| after(world.time + seconds)),
-            ..SignalSummary::default()
+            ..NodeRemoval::default()
         };
         world.api.removal = Some(NodeRemoval::observe(None, signals, after(world.time)));
         world.outlook = Outlook {

@@ -24,24 +24,22 @@ fn mark_released(stage: &mut Stage, index: usize, outcome: &str) {
 #[test]
 fn surge_ends_only_after_eviction_requests_stop() {
     let at_second = |seconds| waiting(&["a"]).with(|stage| stage.now = after(seconds));
-    let abandoned: Expected<'_> = &[&[
-        "Deployment: 3, no record",
-        "event: SurgeEnded",
-        "a-auid: Released Abandoned",
-        "event: EvictionReleased",
-    ]];
+    let abandoned: Expected<'_> = &[
+        &["a-auid: Released Abandoned", "event: EvictionReleased"],
+        &["Deployment: 3, no record", "event: SurgeEnded"],
+    ];
     let requested_again_at = |seconds| {
-        at_second(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)))
+        at_second(361).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)))
     };
     check(vec![
         (
-            "the only request was six minutes ago",
-            at_second(360),
+            "the only request was six minutes ago, and its time was truncated",
+            at_second(361),
             abandoned,
         ),
         (
             "the only request was just under six minutes ago",
-            at_second(359),
+            at_second(360),
             &[],
         ),
         (
@@ -56,7 +54,7 @@ fn surge_ends_only_after_eviction_requests_stop() {
         ),
         (
             "the node is being removed, so no request is needed",
-            at_second(360).with(|stage| {
+            at_second(361).with(|stage| {
                 stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::NodeRemoval;
                 stage.cordoned.push("node-a");
             }),
@@ -69,8 +67,8 @@ fn surge_ends_only_after_eviction_requests_stop() {
         stage.protection.as_mut().unwrap().settings.on_blocked = crate::policy::OnBlocked::Wait;
         stage.plan().wake_at
     };
-    assert_eq!(wake_at(at_second(300)), Some(after(360)));
-    assert_eq!(wake_at(requested_again_at(100)), Some(after(460)));
+    assert_eq!(wake_at(at_second(300)), Some(after(361)));
+    assert_eq!(wake_at(requested_again_at(100)), Some(after(461)));
 }
 
 #[test]

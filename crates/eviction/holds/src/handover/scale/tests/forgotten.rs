@@ -185,13 +185,13 @@ fn unrequested_hold_is_deleted_instead_of_released() {
         ),
         (
             "the node is no longer being removed",
-            uncordoned,
-            &[&[
-                "Deployment: 3, no record",
-                "event: SurgeEnded",
-                "a-auid: delete",
-                "event: NodeStays",
-            ]],
+            uncordoned.clone(),
+            &[&["a-auid: delete", "event: NodeStays"]],
+        ),
+        (
+            "its hold is deleted",
+            uncordoned.with(|stage| stage.holds.clear()),
+            &[&["Deployment: 3, no record", "event: SurgeEnded"]],
         ),
     ]);
     let actions = hold_deleted.words().concat();

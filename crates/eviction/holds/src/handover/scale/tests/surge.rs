@@ -45,22 +45,15 @@ fn replica_count_uses_policy_field_manager() {
                 .settings;
             settings.field_manager = manager.map(str::to_owned);
         });
-        let actions = stage.plan().sequences.concat().into_iter();
-        let field_managers = actions.filter_map(|action| match action {
-            Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } => {
-                Some(field_manager)
-            }
-            _ => None,
-        });
-        field_managers.collect::<Vec<_>>()
+        stage.plan().field_manager
     };
     assert_eq!(
         managers(Some("flux-client-side-apply")),
-        [Some("flux-client-side-apply".to_owned())]
+        Some("flux-client-side-apply".to_owned())
     );
     assert_eq!(
         managers(None),
-        [None],
+        None,
         "Belay uses its own field manager by default"
     );
 }

@@ -16,7 +16,7 @@ use crate::handover::plan::{
 };
 use crate::handover::{HandoverRules, LivePod, Plan, Workload, reconcile};
 use crate::hold::{Facts, Request, Rules};
-use crate::policy::{self, Budget, BudgetEffect, BudgetLimit, Mode, Protection, Settings};
+use crate::policy::{self, Budget, BudgetEffect, BudgetLimit, Consent, Mode, Protection, Settings};
 use crate::testing::cluster::{Api, ClusterState, NODES, Pod};
 use crate::view::IntOrPercent;
 use crate::view::hold::HoldView;
@@ -85,6 +85,11 @@ impl Drain<'_> {
         Workload {
             budget: BudgetEffect::of(budget.as_slice(), replicas, cached.pods.len() as u32),
             has_schedulable_node: cached.cordoned.len() < NODES.len(),
+            consent: if self.scenario.has_opted_in {
+                Consent::Owner
+            } else {
+                Consent::Default
+            },
             ..cached.workload(false)
         }
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
 use crate::answer::{Allowed, Answer};
-use crate::handover::deadlines::TURN_OVERHEAD_SECONDS;
 use crate::testing::cluster::Lag;
+use crate::time::CLIENT_RETRY;
 use crate::view::hold::HoldStatus;
 use crate::view::surge::SurgeRecord;
 
@@ -237,7 +237,7 @@ impl World {
         let next_turn = self
             .invariants
             .handed_over_at
-            .map(|at| at + i64::from(TURN_OVERHEAD_SECONDS));
+            .map(|at| at + CLIENT_RETRY.as_secs());
         next_turn.into_iter().fold(drain_start, i64::max)
     }
 
