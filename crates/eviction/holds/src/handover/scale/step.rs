@@ -529,8 +529,15 @@ impl ScaleReconciler<'_> {
             return false;
         }
 
+        // A rollout's pod is no surge pod. Scaling down for it would delete the released pod's replacement.
         let is_unused = |pod: &&PodView| {
-            pod.ready_since.is_none() && pod.created_at.as_second() >= record.since.as_second()
+            let mut siblings = self
+                .workload
+                .active_pods()
+                .filter(|it| it.replica_set == pod.replica_set);
+            pod.ready_since.is_none()
+                && pod.created_at.as_second() >= record.since.as_second()
+                && siblings.any(|it| released_uids.contains(&*it.uid))
         };
         let unused = self.workload.active_pods().filter(is_unused).count();
         let is_unneeded =

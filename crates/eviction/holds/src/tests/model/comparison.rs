@@ -24,13 +24,15 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 4] = [
+const REGRESSIONS: [u64; 5] = [
     // The quota is full, and the hold starts before the Deployment is observed.
     9121,  // A rollout has opened the budget, and the client does not retry.
     12405, // A rollout's pod takes the quota of a StatefulSet's member.
     17973,
     // A rollout has opened the budget, and Cluster Autoscaler is about to give up.
     44563,
+    // A rollout's pod is starting when a surge pod replaces the held pod.
+    22304,
 ];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
