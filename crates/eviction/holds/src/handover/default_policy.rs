@@ -130,7 +130,7 @@ pub fn spot_limit(grace_period_seconds: Option<i64>) -> SignedDuration {
 
 /// Returns when a cordoned Spot instance on AWS got its notice, if its drain is an interruption. An EKS managed node group
 /// drains for an interruption and for an update in the same way.
-fn assumed_notice(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
+pub(super) fn assumed_notice(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
     let removal = workload.node_removals.get(&*hold.victim_node)?;
     if !removal.traits.is_aws_spot || !removal.only_cordoned {
         return None;

@@ -22,6 +22,7 @@ use super::situation::Workload;
 use super::{default_policy, do_not_disrupt, endpoint_removal};
 use crate::action::Action;
 use crate::evictors::{self, KARPENTER, ScaleUpExemption};
+use crate::node_removal::AWS_SPOT_NOTICE;
 use crate::policy::Settings;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{HoldMark, PodView};
@@ -200,7 +201,7 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         .collect()
 }
 
-/// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier. While its
+/// Returns whether the pod is detached and replaced, and can terminate with its node unless it is evicted earlier. While its
 /// ReplicaSet scales, it is unknown whether the pod is replaced.
 fn awaits_node_termination(
     input: &Input<'_>,
@@ -208,9 +209,13 @@ fn awaits_node_termination(
     hold: &HoldView,
     victim: &PodView,
 ) -> bool {
+    // The pod of an interrupted node remains Ready until the node is reported as unreachable, which takes up to a minute.
+    let may_be_interrupted = default_policy::assumed_notice(workload, &hold.spec)
+        .is_some_and(|noticed_at| input.now < later(noticed_at, AWS_SPOT_NOTICE + LINGER));
+
     input.protection.is_some()
         && victim.is_detached()
-        && workload.final_deadline(&hold.spec).is_some()
+        && (workload.final_deadline(&hold.spec).is_some() || may_be_interrupted)
         && (workload.may_be_scaled_down(victim) || is_still_replaced(workload, victim, input.now))
 }
 

@@ -24,7 +24,7 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 5] = [
+const REGRESSIONS: [u64; 6] = [
     // The quota is full, and the hold starts before the Deployment is observed.
     9121,  // A rollout has opened the budget, and the client does not retry.
     12405, // A rollout's pod takes the quota of a StatefulSet's member.
@@ -33,6 +33,8 @@ const REGRESSIONS: [u64; 5] = [
     44563,
     // A rollout's pod is starting when a surge pod replaces the held pod.
     22304,
+    // A budget denies the eviction of a replaced pod until its Spot instance terminates.
+    11786,
 ];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
