@@ -24,7 +24,7 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 6] = [
+const REGRESSIONS: [u64; 7] = [
     // The quota is full, and the hold starts before the Deployment is observed.
     9121,  // A rollout has opened the budget, and the client does not retry.
     12405, // A rollout's pod takes the quota of a StatefulSet's member.
@@ -35,6 +35,8 @@ const REGRESSIONS: [u64; 6] = [
     22304,
     // A budget denies the eviction of a replaced pod until its Spot instance terminates.
     11786,
+    // A hold fails while the workload's other holds wait for a rollout's rejected pod.
+    21046,
 ];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
