@@ -153,7 +153,10 @@ impl<'a> LifeCycle<'a> {
                 Wait::Continue(wait) => open.status.wait = Some(wait),
                 Wait::Release(message) => {
                     // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
-                    self.outlook = None;
+                    // No budget keeps a pod whose hold must do no harm, so such holds end together.
+                    if !workload.must_do_no_harm() {
+                        self.outlook = None;
+                    }
                     return Next::Release(Outcome::Failed, message);
                 }
             }

@@ -24,7 +24,7 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 7] = [
+const REGRESSIONS: [u64; 8] = [
     // The quota is full, and the hold starts before the Deployment is observed.
     9121,  // A rollout has opened the budget, and the client does not retry.
     12405, // A rollout's pod takes the quota of a StatefulSet's member.
@@ -37,6 +37,8 @@ const REGRESSIONS: [u64; 7] = [
     11786,
     // A hold fails while the workload's other holds wait for a rollout's rejected pod.
     21046,
+    // Two drains hold one pod each, and both holds stall in the same second.
+    43246,
 ];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
