@@ -81,7 +81,9 @@ impl Handover<'_> {
     /// Returns the time by which Belay, an autoscaler or a Kubernetes controller must have taken the next step, or
     /// `None` if the replacement pod exists or no step follows.
     fn step_progresses_until(&self, outlook: Outlook) -> Option<Timestamp> {
-        let is_given_up = default_policy::follows_failure(self.workload, self.requested_at);
+        let is_retry = self.awaited == Awaited::Detach || self.awaited.is_refused();
+        let is_given_up =
+            is_retry && default_policy::follows_failure(self.workload, self.requested_at);
         if self.awaited.pod().is_some() || is_given_up {
             return None;
         }

@@ -24,21 +24,16 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 8] = [
-    // The quota is full, and the hold starts before the Deployment is observed.
-    9121,  // A rollout has opened the budget, and the client does not retry.
-    12405, // A rollout's pod takes the quota of a StatefulSet's member.
-    17973,
-    // A rollout has opened the budget, and Cluster Autoscaler is about to give up.
-    44563,
-    // A rollout's pod is starting when a surge pod replaces the held pod.
-    22304,
-    // A budget denies the eviction of a replaced pod until its Spot instance terminates.
-    11786,
-    // A hold fails while the workload's other holds wait for a rollout's rejected pod.
-    21046,
-    // Two drains hold one pod each, and both holds stall in the same second.
-    43246,
+const REGRESSIONS: [u64; 9] = [
+    9121,  // The quota is full, and the hold starts before the Deployment is observed.
+    12405, // A rollout has opened the budget, and the client does not retry.
+    17973, // A rollout's pod takes the quota of a StatefulSet's member.
+    44563, // A rollout has opened the budget, and Cluster Autoscaler is about to give up.
+    22304, // A rollout's pod is starting when a surge pod replaces the held pod.
+    11786, // A budget denies the eviction of a replaced pod until its Spot instance terminates.
+    21046, // A hold fails while the workload's other holds wait for a rollout's rejected pod.
+    43246, // Two drains hold one pod each, and both holds stall in the same second.
+    46729, // A second drain evicts the replacement, and the ReplicaSet creates another one.
 ];
 
 fn number_from_env(name: &str, default: u64) -> u64 {
