@@ -13,6 +13,7 @@
 //! observes the eviction. An abandoned drain does not return the pod while its replacement makes progress. On a node with
 //! a deadline, the end of the hold returns no replaced pod, because the ReplicaSet could delete the replacement.
 
+use belay_kube_rules::notice_periods::AWS_SPOT;
 use jiff::{SignedDuration, Timestamp};
 
 use super::detach::{desired_pods, is_still_replaced, superseded_by};
@@ -208,12 +209,17 @@ struct ReleasedPod<'a> {
 }
 
 impl ReleasedPod<'_> {
-    /// Returns whether the pod is detached and replaced, and terminates with its node unless it is evicted earlier. While its
+    /// Returns whether the pod is detached and replaced, and can terminate with its node unless it is evicted earlier. While its
     /// ReplicaSet scales, it is unknown whether the pod is replaced.
     fn awaits_node_termination(&self) -> bool {
         let Self { workload, pod, .. } = self;
+
+        // The pod of an interrupted node remains Ready until the node is reported as unreachable, which takes up to a minute.
+        let may_be_interrupted = default_policy::assumed_notice(workload, &self.hold.spec)
+            .is_some_and(|noticed_at| self.now < later(noticed_at, AWS_SPOT + STALL_WAIT));
+
         pod.is_detached()
-            && self.node_deadline.is_some()
+            && (self.node_deadline.is_some() || may_be_interrupted)
             && (workload.may_be_scaled_down(pod) || is_still_replaced(workload, pod, self.now))
     }
 
