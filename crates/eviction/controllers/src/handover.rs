@@ -261,7 +261,7 @@ impl Controller {
         query: &PreflightQuery,
         manager: Option<&str>,
     ) -> Preflight {
-        let client = &self.shared.client;
+        let Shared { client, index, .. } = &self.shared;
         let mut preflight = Preflight::default();
 
         if let Some(write) = &query.first_write
@@ -270,41 +270,28 @@ impl Controller {
             tracing::info!(workload = %key, %error, "the dry run of the preferred handover method failed");
             preflight.is_first_write_rejected = refusals::rejected_object(&error).is_some();
         }
-        if let Err(error) = self.check_quotas(key, query, &mut preflight).await {
-            tracing::warn!(
-                workload = %key,
-                %error,
-                "failed to check the quota for a replacement pod; continuing the handover anyway (check that the \
-                 controller can list StatefulSets)"
-            );
+        let sample = query.quota_sample.as_deref();
+        if sample.is_some() || query.checks_members {
+            match self
+                .quotas
+                .reject(client, index, &key.namespace, sample)
+                .await
+            {
+                Ok(why) if sample.is_some() => preflight.quota_rejection = why,
+                Ok(why) => preflight.member_rejection = why,
+                Err(error) => tracing::warn!(
+                    workload = %key,
+                    %error,
+                    "failed to check the quota for a replacement pod; continuing the handover anyway (check that the \
+                     controller can list StatefulSets)"
+                ),
+            }
         }
         if query.needs_karpenter_version {
             preflight.is_karpenter_outdated =
                 belay_scheduler_input::karpenter_version::is_outdated(client).await;
         }
         preflight
-    }
-
-    async fn check_quotas(
-        &self,
-        key: &WorkloadKey,
-        query: &PreflightQuery,
-        preflight: &mut Preflight,
-    ) -> Result<(), ApplyError> {
-        let Shared { client, index, .. } = &self.shared;
-        let namespace = &key.namespace;
-
-        if let Some(sample) = &query.quota_sample {
-            preflight.quota_rejection = self
-                .quotas
-                .reject_extra_pod(client, index, namespace, sample)
-                .await?;
-        }
-        if query.checks_members {
-            preflight.member_rejection =
-                self.quotas.reject_members(client, index, namespace).await?;
-        }
-        Ok(())
     }
 
     /// Performs the reads that the `first` decision requests, and decides with their results. Returns `None` if the

@@ -204,7 +204,10 @@ fn decide_for_pod(
         return Decision::allow(reason);
     };
 
-    if let Some(reason) = ignored_client(request, rules, workload, &protection.settings, victim) {
+    if rules.ignores_evictor(request.evictor) {
+        return Decision::allow(Allowed::IgnoredEvictor);
+    }
+    if let Some(reason) = ignored_by_policy(request, workload, &protection.settings, victim) {
         return Decision::allow(reason);
     }
 
@@ -260,22 +263,20 @@ fn decide_for_pod(
     eviction.hold_or_release()
 }
 
-/// Returns the reason to allow the eviction if its client gets no holds.
-fn ignored_client(
+/// Returns the reason to allow the eviction if the policy gives its client no holds.
+fn ignored_by_policy(
     request: &Request<'_>,
-    rules: &Rules,
     workload: &Workload<'_>,
     settings: &Settings,
     victim: &PodView,
 ) -> Option<Allowed> {
-    let user = request.evictor;
-    if rules.ignores_evictor(user) || policy::evictor_matches(&settings.ignore_evictors, user) {
+    if policy::evictor_matches(&settings.ignore_evictors, request.evictor) {
         return Some(Allowed::IgnoredEvictor);
     }
     if !default_policy::is_only_obstacle(workload) {
         return None;
     }
-    default_policy::client_without_retries(settings, user, workload.removal_of(victim))
+    default_policy::client_without_retries(settings, request.evictor, workload.removal_of(victim))
 }
 
 /// Returns the reason to allow the eviction if the pod is not serving or its UID does not match the request.
@@ -422,7 +423,7 @@ impl ProtectedEviction<'_> {
         let was_restarted_twice = self
             .drain
             .record
-            .is_some_and(|record| record.second_try && !record.rolled_back);
+            .is_some_and(|it| it.second_try && !it.rolled_back);
         if is_restart && was_restarted_twice && self.awaited().needs_restart() {
             return Some(Allowed::Reverted);
         }

@@ -288,9 +288,7 @@ fn deadline(
         requested_at,
         grace_period_seconds,
     );
-    let node_deadline = earlier(by_signals, by_client);
-
-    earlier(Some(latest), node_deadline)
+    earlier(Some(latest), earlier(by_signals, by_client))
 }
 
 /// Builds the denial. It names the neighbor with the latest deadline among those whose hold or termination has started,

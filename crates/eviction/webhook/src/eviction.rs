@@ -174,7 +174,9 @@ fn decide_by_rule(review: EvictionReview<'_>, facts: &Facts<'_>) -> Step {
         memory.put(uid, updated);
     }
     if let Some(spec) = &decision.record {
-        handlers.recorder.record(request.namespace, spec.clone());
+        handlers
+            .recorder
+            .record(request.namespace, None, spec.clone());
     }
 
     step
@@ -198,7 +200,7 @@ fn decide_by_policy(review: EvictionReview<'_>, facts: &hold::Facts<'_>) -> hold
     match decision.record.take() {
         Some(spec) => {
             let previous = facts.hold.map(HoldView::object);
-            handlers.recorder.replace(request.namespace, previous, spec);
+            handlers.recorder.record(request.namespace, previous, spec);
         }
         None => extend_drain(review, facts, &mut memory),
     }

@@ -149,13 +149,9 @@ impl Recorder {
         (recorder, entries)
     }
 
-    /// Queues the creation of a hold, unless it is already queued. Does not block.
-    pub fn record(&self, namespace: &str, spec: HoldSpec) {
-        self.replace(namespace, None, spec);
-    }
-
-    /// Like [`Self::record`], but the write first deletes `earlier`, the hold of an earlier drain, if it is given.
-    pub fn replace(&self, namespace: &str, earlier: Option<ObjectRef>, spec: HoldSpec) {
+    /// Queues the creation of a hold, unless it is already queued. Does not block. The write first deletes `earlier`, the
+    /// hold of an earlier drain.
+    pub fn record(&self, namespace: &str, earlier: Option<ObjectRef>, spec: HoldSpec) {
         self.enqueue(Entry {
             namespace: namespace.to_owned(),
             operation: Operation::CreateHold(Box::new(spec), earlier),

@@ -2,7 +2,7 @@
 
 use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::view::ObjectRef;
-use belay_holds::view::hold::{HoldSpec, HoldStatus, Mode, Outcome, Phase};
+use belay_holds::view::hold::{HoldSpec, HoldStatus, Mode, Outcome};
 use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -100,10 +100,10 @@ pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
 pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
     let time = |at: Option<Timestamp>| at.map(Time);
     json!({
-        "phase": api_phase(status.phase),
+        "phase": status.phase.as_str(),
         "reason": status.reason,
         "message": status.message,
-        "outcome": status.outcome.map(api_outcome),
+        "outcome": status.outcome.map(Outcome::as_str),
         "method": status.method.map(Mode::as_str),
         "methodReason": status.method.map(|_| &status.method_reason),
         "fromRevision": status.from_revision,
@@ -114,27 +114,4 @@ pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
         "completedAt": time(status.completed_at),
         "conditions": hold_conditions::from_status(status),
     })
-}
-
-fn api_phase(phase: Phase) -> api::HoldPhase {
-    match phase {
-        Phase::Pending => api::HoldPhase::Pending,
-        Phase::Active => api::HoldPhase::Active,
-        Phase::Released => api::HoldPhase::Released,
-        Phase::Completed => api::HoldPhase::Completed,
-    }
-}
-
-fn api_outcome(outcome: Outcome) -> api::HoldOutcome {
-    match outcome {
-        Outcome::HandedOver => api::HoldOutcome::HandedOver,
-        Outcome::NotNeeded => api::HoldOutcome::NotNeeded,
-        Outcome::VictimGone => api::HoldOutcome::VictimGone,
-        Outcome::Expired => api::HoldOutcome::Expired,
-        Outcome::Failed => api::HoldOutcome::Failed,
-        Outcome::Reverted => api::HoldOutcome::Reverted,
-        Outcome::Abandoned => api::HoldOutcome::Abandoned,
-        Outcome::JobEnded => api::HoldOutcome::JobEnded,
-        Outcome::Retired => api::HoldOutcome::Retired,
-    }
 }

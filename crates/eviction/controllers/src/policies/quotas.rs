@@ -113,44 +113,27 @@ impl Quotas {
         );
     }
 
-    /// Returns why a quota has no room of its own for another pod like `sample`.
+    /// Returns why a quota has no room for the evicted members of the namespace's StatefulSets, and then for another pod
+    /// like `sample`.
     ///
-    /// The room that an evicted member of a StatefulSet has freed is not available. Unlike a ReplicaSet's pod, such a member
-    /// is recreated only after the members before it are ready.
-    pub async fn reject_extra_pod(
+    /// Unlike a ReplicaSet's pod, such a member is recreated only after the members before it are ready.
+    pub async fn reject(
         &self,
         client: &Client,
         index: &Index,
         namespace: &str,
-        sample: &str,
-    ) -> Result<Option<String>, ApplyError> {
-        let mut quotas = self.in_namespace(namespace);
-        if quotas.is_empty() {
-            return Ok(None);
-        }
-
-        for (spec, missing) in evicted_members(client, index, namespace).await? {
-            reserve_quota(&mut quotas, &spec, missing);
-        }
-
-        let spec = read_spec(client, namespace, sample).await?;
-        Ok(rejects_another_pod(&quotas, &spec))
-    }
-
-    /// Returns why a quota has no room for all evicted members of the namespace's StatefulSets.
-    pub async fn reject_members(
-        &self,
-        client: &Client,
-        index: &Index,
-        namespace: &str,
+        sample: Option<&str>,
     ) -> Result<Option<String>, ApplyError> {
         let quotas = self.in_namespace(namespace);
         if quotas.is_empty() {
             return Ok(None);
         }
 
-        let members = evicted_members(client, index, namespace).await?;
-        Ok(first_rejection(quotas, &members))
+        let mut pods = evicted_members(client, index, namespace).await?;
+        if let Some(sample) = sample {
+            pods.push((read_spec(client, namespace, sample).await?, 1));
+        }
+        Ok(first_rejection(quotas, &pods))
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {

@@ -14,7 +14,8 @@
 //! - `AwaitingTurn`: Enough other pods are available, and the controller is about to release this pod or another one
 //!   first. No action is needed.
 //! - `AwaitingDetach`: Belay's controller is about to detach the pod (`handover: Detach`), or the policy's
-//!   `maxDetachedPods` is reached. The message includes any error from the API server.
+//!   `maxDetachedPods` is reached. The message includes any error from the API server. A hold's status keeps this reason
+//!   for up to five seconds while the replacement has no node.
 //! - `AwaitingEndpointRemoval`: The replacement pod is available, and the old pod is leaving its Services. That takes at
 //!   most 15 seconds. No action is needed.
 
@@ -103,7 +104,11 @@ fn awaited_from_rollout<'a>(workload: &Workload<'a>, now: Timestamp) -> Awaited<
         let is_on_stable_node = workload.is_stable_node(pod.node.as_deref());
         situation::replacement_state(pod, is_on_stable_node, min_ready)
     });
-    Awaited::Rolling(situation::most_advanced(workload, states))
+    Awaited::Rolling(situation::most_advanced(
+        workload,
+        workload.newest(),
+        states,
+    ))
 }
 
 /// Returns whether the pod has a node, reports no problem, and runs no init container.

@@ -84,9 +84,16 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     if !is_only_obstacle(workload) {
         return None;
     }
-    if has_short_notice(workload, hold) {
+
+    // Such a notice period is too short for both a hold and the pod's shutdown. A proactive handover delays nothing.
+    let removal = workload.node_removals.get(&*hold.victim_node);
+    let is_short = removal
+        .and_then(|it| it.notice)
+        .is_some_and(|it| it < DEFAULT_GRACE_PERIOD);
+    if is_short && hold.trigger == HoldTrigger::Eviction {
         return Some(hold.requested_at);
     }
+
     let grace_period = workload.grace_seconds(hold);
 
     let patience = hold.client().and_then(|it| patience(it, grace_period));
@@ -95,14 +102,6 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
     let stops_at = assumed_notice(workload, hold).map(|at| later(at, spot_limit(grace_period)));
 
     earlier(gives_up_at, stops_at)
-}
-
-/// Returns whether a notice period is too short for both a hold and the default grace period. A handover that starts
-/// before the eviction delays nothing.
-fn has_short_notice(workload: &Workload<'_>, hold: &HoldSpec) -> bool {
-    let removal = workload.node_removals.get(&*hold.victim_node);
-    let notice = removal.and_then(|removal| removal.notice);
-    hold.trigger == HoldTrigger::Eviction && notice.is_some_and(|it| it < DEFAULT_GRACE_PERIOD)
 }
 
 /// Returns how long a pod can be held so that its client still succeeds, or `None` if that has no known timeout.
@@ -224,11 +223,8 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
 /// Returns whether the default policy is all that delays an eviction. A budget that needs an extra pod denies the eviction
 /// anyway, until that pod is ready.
 pub(crate) fn is_only_obstacle(workload: &Workload<'_>) -> bool {
-    let ready = workload
-        .active_pods()
-        .filter(|pod| pod.ready_since.is_some());
-    let has_extra_pod = ready.count() > workload.deployment.replicas.unsigned_abs() as usize;
-    workload.must_do_no_harm() || (workload.consent == Consent::Default && has_extra_pod)
+    workload.must_do_no_harm()
+        || (workload.consent == Consent::Default && workload.has_extra_ready_pod())
 }
 
 /// Returns whether no pod may be added, because it would exceed `maxSurge`.

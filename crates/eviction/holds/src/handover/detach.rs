@@ -24,12 +24,13 @@ use super::awaited::{Awaited, check_rolled_out};
 use super::endpoint_removal::{self, Step};
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Context, Plan};
-use super::situation::{self, Workload};
-use super::{backoff, default_policy, min_ready, startup};
+use super::situation::{self, Replacement, Workload};
+use super::{backoff, default_policy, min_ready, preflight, startup};
 use crate::action::{Action, Detachment};
 use crate::drain::is_unrequested;
 use crate::policy::Settings;
-use crate::view::hold::{HoldView, Outcome};
+use crate::time::{CLIENT_RETRY, later};
+use crate::view::hold::{HoldView, HoldWait, Outcome};
 use crate::view::{DeploymentView, HoldMark, PodView, Spread};
 
 /// The active pods that the ReplicaSet of a detached pod controls.
@@ -175,7 +176,7 @@ pub(super) fn awaited<'a>(
         let is_on_usable_node = is_requested || workload.is_stable_node(pod.node.as_deref());
         situation::replacement_state(pod, is_on_usable_node, ready_seconds)
     });
-    let nearest = situation::most_advanced_of(workload, workload.replica_set_of(victim), states);
+    let nearest = situation::most_advanced(workload, workload.replica_set_of(victim), states);
     Awaited::Rolling(nearest.unless_quota_is_freed(workload))
 }
 
@@ -251,14 +252,18 @@ impl<'a> Method<'a> for Detach<'a> {
         Stage::Unfinished
     }
 
-    /// Returns a single replica whose replacement crashes, for example on a lock, so that its ReplicaSet deletes that
-    /// replacement. It would otherwise remain in its backoff, and a budget could deny its eviction.
+    /// Returns the pod, so that its ReplicaSet deletes a replacement that does harm. One that crashes, for example on a
+    /// lock, would remain in its backoff. One that is not ready must not keep the quota that other pods need.
     fn undo(&self, pod: &PodView) -> Option<Action> {
         let workload = self.cx.workload;
         let is_crashing = self.cx.settings.is_default_policy()
             && workload.deployment.replicas == 1
             && workload.active_pods().any(backoff::is_backing_off);
-        (is_crashing && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
+        let takes_quota =
+            preflight::harm_of_rollout(self.cx.input).is_some() && !workload.has_extra_ready_pod();
+
+        let does_harm = is_crashing || takes_quota;
+        (does_harm && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
     }
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
@@ -277,7 +282,7 @@ impl<'a> Method<'a> for Detach<'a> {
             if free_slots > 0 && is_due {
                 free_slots -= 1;
                 plan.add(self.detach(open));
-            } else {
+            } else if !self.is_brief_step(&open, plan) {
                 plan.add(self.wait(open));
             }
         }
@@ -409,11 +414,31 @@ impl<'a> Detach<'a> {
         steps
     }
 
+    /// Returns whether the pod has just been detached, and its replacement is being created or scheduled. These steps
+    /// usually take less than a second, so the status reports them only if they last.
+    fn is_brief_step(&self, open: &OpenHold<'_>, plan: &mut Plan) -> bool {
+        let status = &open.hold.status;
+        let is_unplaced = match open.awaited {
+            Awaited::Rolling(Replacement::Starting(pod)) => pod.node.is_none(),
+            ref other => *other == Awaited::Rolling(Replacement::NotCreated),
+        };
+        let is_recent = |wait: HoldWait| !plan.is_due(later(wait.since, CLIENT_RETRY), self.cx.now);
+
+        let is_first = status.restarted_at.is_none() && status.reverted_at.is_none();
+
+        is_unplaced && is_first && open.victim.is_detached() && status.wait.is_some_and(is_recent)
+    }
+
     /// Updates the status of a waiting hold, and records when its pod was first observed as detached.
     fn wait(&self, mut open: OpenHold<'_>) -> Vec<Action> {
         let pod = open.victim;
-        if pod.is_detached() {
-            open.status.restarted_at.get_or_insert(self.cx.now);
+        if pod.is_detached() && open.status.restarted_at.is_none() {
+            open.status.restarted_at = Some(self.cx.now);
+
+            // The step can have started during the time in which it was not reported.
+            if let (Some(wait), Some(stored)) = (&mut open.status.wait, open.hold.status.wait) {
+                wait.since = stored.since.max(later(self.cx.now, -CLIENT_RETRY));
+            }
         }
         let mut steps = open.update();
 

@@ -20,7 +20,7 @@ pub(super) fn is_frozen(workload: &Workload<'_>, set: &ReplicaSetView) -> bool {
     set.failure.is_none() && workload.lacks_pods(set)
 }
 
-/// Wakes each frozen ReplicaSet that Belay has detached a pod from. The hold's `restartedAt` paces these writes.
+/// Wakes each frozen ReplicaSet that Belay can have detached a pod from. The hold's `restartedAt` paces these writes.
 pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     for set in &workload.replica_sets {
         let is_from_set = |hold: &&HoldView| {
@@ -31,7 +31,7 @@ pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan
         let holds = input.holds.iter().map(|(hold, _)| *hold);
         let latest = holds
             .filter(is_from_set)
-            .filter_map(|hold| Some((hold.status.restarted_at?, hold)))
+            .filter_map(|hold| Some((hold.status.restarted_at.or(hold.status.released_at)?, hold)))
             .max_by_key(|(prompted_at, _)| *prompted_at);
         let Some((prompted_at, hold)) = latest else {
             continue;

@@ -148,7 +148,7 @@ impl<'a> LifeCycle<'a> {
                 Wait::Release(message) => {
                     // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
                     // No budget keeps a pod whose hold must do no harm, so such holds end together.
-                    if !workload.must_do_no_harm() {
+                    if !cx.workload.must_do_no_harm() {
                         self.outlook = None;
                     }
                     return Next::Release(Outcome::Failed, message);

@@ -293,30 +293,16 @@ fn is_scale_hold_expired(cx: Context<'_>, hold: &HoldView) -> bool {
 
 /// Returns whether the handover has made changes that deleting the hold would not undo.
 pub(super) fn has_begun(hold: &HoldView, workload: &Workload<'_>) -> bool {
-    let is_recorded_on_hold =
-        hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
-    is_recorded_on_hold || is_recorded_on_workload(hold, workload)
-}
-
-/// Returns whether a detached pod, a restart's record or a surge record shows the hold's handover.
-fn is_recorded_on_workload(hold: &HoldView, workload: &Workload<'_>) -> bool {
     let uid = &hold.spec.victim_uid;
-    let is_detached = workload
-        .pods
-        .iter()
-        .any(|pod| *pod.uid == **uid && pod.is_detached());
-    if is_detached || workload.deployment.record_for(hold).is_some() {
-        return true;
-    }
+    let is_detached = |pod: &&PodView| *pod.uid == **uid && pod.is_detached();
+    let autoscaler_surge = workload.autoscaler.and_then(|scaler| scaler.surge.as_ref());
+    let mut surges = workload.deployment.surge.iter().chain(autoscaler_surge);
 
-    let surges = [
-        workload.deployment.surge.as_ref(),
-        workload.autoscaler.and_then(|scaler| scaler.surge.as_ref()),
-    ];
-    surges
-        .into_iter()
-        .flatten()
-        .any(|surge| surge.awaited.contains(uid) || surge.released.contains(uid))
+    hold.status.from_revision.is_some()
+        || hold.status.restarted_at.is_some()
+        || workload.pods.iter().any(is_detached)
+        || workload.deployment.record_for(hold).is_some()
+        || surges.any(|surge| surge.awaited.contains(uid) || surge.released.contains(uid))
 }
 
 /// Deletes a hold for which [`should_withdraw`] is true, and reports the reason.

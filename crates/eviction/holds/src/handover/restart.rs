@@ -78,7 +78,9 @@ pub(crate) fn awaited<'a>(
             let is_usable = is_on_other_stable_node(workload, pod, victim);
             replacement_state(pod, is_usable, workload.min_ready_seconds())
         });
-        return Awaited::Rolling(most_advanced(workload, states).unless_quota_is_freed(workload));
+        return Awaited::Rolling(
+            most_advanced(workload, workload.newest(), states).unless_quota_is_freed(workload),
+        );
     }
 
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.

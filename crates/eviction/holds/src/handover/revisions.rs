@@ -109,89 +109,57 @@ fn why_stuck<'a>(
     victim: Option<&PodView>,
     plan: &mut Plan,
 ) -> Option<&'a str> {
+    let deployment = workload.deployment;
+
     // With Recreate, this failure appears only after the old pod has terminated. No pod runs until the rollback.
-    if let Some(failure) = workload.deployment.failure.as_deref()
+    if let Some(failure) = deployment.failure.as_deref()
         && workload.newest().is_none()
     {
         return Some(failure);
     }
-    if workload.deployment.strategy == Strategy::Recreate
-        || hold.status.outcome == Some(Outcome::HandedOver)
+    if deployment.strategy == Strategy::Recreate || hold.status.outcome == Some(Outcome::HandedOver)
     {
         return None;
     }
 
     // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
-    let is_limited_by_node = workload
-        .final_deadline(&hold.spec)
-        .is_some_and(|until| until <= hold.spec.deadline);
-    if is_limited_by_node {
+    let node_deadline = workload.final_deadline(&hold.spec);
+    if node_deadline.is_some_and(|until| until <= hold.spec.deadline)
+        || workload.has_ready_newest_pod()
+    {
         return None;
     }
 
     let states = workload
         .newest_pods()
         .map(|pod| situation::replacement_state(pod, true, 0));
-    let replacement = situation::most_advanced(workload, states);
+    let replacement = situation::most_advanced(workload, workload.newest(), states);
     if let Some(obstacle) = replacement.obstacle() {
         // The replacement is scheduled, and gets the volume as soon as the held pod is evicted.
         let awaits_eviction = matches!(replacement, Replacement::AwaitsVolume(..))
             && victim.is_some()
             && !is_drain_over(input, hold, plan);
-        return if awaits_eviction {
-            None
-        } else {
-            Some(obstacle)
-        };
+        return (!awaits_eviction).then_some(obstacle);
     }
 
-    if is_overtaken(input, workload, victim, plan) {
-        Some(OVERTAKEN)
-    } else if is_given_up(input, workload, hold, victim, plan) {
-        Some(GIVEN_UP)
-    } else {
-        None
-    }
-}
-
-/// Returns whether the held pod is still active, no pod of its restart is ready, and either the handover has stalled or
-/// the drain is over.
-fn is_given_up(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    hold: &HoldView,
-    victim: Option<&PodView>,
-    plan: &mut Plan,
-) -> bool {
-    let is_restarted = workload
-        .deployment
-        .record_for(hold)
-        .is_some_and(|record| !record.rolled_back);
-    is_restarted
-        && !workload.has_ready_newest_pod()
-        && victim.is_some_and(PodView::is_active)
-        && (hold.status.outcome == Some(Outcome::Failed) || is_drain_over(input, hold, plan))
-}
-
-/// Returns whether the old ReplicaSet has replaced the evicted pod while the restart's pod is still not ready. The
-/// restart's pod may then never become ready, for example if only the holder of a Lease is ready.
-fn is_overtaken(
-    input: &Input<'_>,
-    workload: &Workload<'_>,
-    victim: Option<&PodView>,
-    plan: &mut Plan,
-) -> bool {
-    let is_evicted = victim.is_none_or(|victim| victim.terminating);
-    if !is_evicted || workload.newest().is_none() || workload.has_ready_newest_pod() {
-        return false;
+    if victim.is_some_and(PodView::is_active) {
+        let is_restarted = deployment
+            .record_for(hold)
+            .is_some_and(|it| !it.rolled_back);
+        let has_stalled = hold.status.outcome == Some(Outcome::Failed);
+        return (is_restarted && (has_stalled || is_drain_over(input, hold, plan)))
+            .then_some(GIVEN_UP);
     }
 
-    let min_ready = workload.deployment.min_ready_seconds;
+    // Once the old ReplicaSet has replaced the evicted pod, the restart's pod may never become ready, for example if only
+    // the holder of a Lease is ready.
+    workload.newest()?;
     let first_available_at = workload
         .active_pods()
-        .filter_map(|pod| pod.available_at(min_ready))
-        .min();
-    first_available_at.is_some_and(|at| plan.is_due(at, input.now))
+        .filter_map(|pod| pod.available_at(deployment.min_ready_seconds))
+        .min()?;
+    plan.is_due(first_available_at, input.now)
+        .then_some(OVERTAKEN)
 }
 
 /// Deletes empty ReplicaSets that differ from a later one only in the slot annotation (`belay.dev/restart`, which Belay

@@ -156,6 +156,11 @@ impl<'a> Workload<'a> {
             .any(|pod| pod.terminating && !pod.is_finished())
     }
 
+    pub(super) fn has_extra_ready_pod(&self) -> bool {
+        let ready = self.active_pods().filter(|pod| pod.ready_since.is_some());
+        ready.count() > self.deployment.replicas.unsigned_abs() as usize
+    }
+
     pub(super) fn has_detached_pod(&self) -> bool {
         self.active_pods().any(PodView::is_detached)
     }
@@ -305,16 +310,8 @@ impl<'a> Workload<'a> {
     }
 }
 
-/// Returns the candidate that is closest to being available, refined with any known blocker.
+/// Returns the candidate that is closest to being available, refined with any known blocker. `set` creates the candidates.
 pub(super) fn most_advanced<'a>(
-    workload: &Workload<'a>,
-    candidates: impl Iterator<Item = Replacement<'a>>,
-) -> Replacement<'a> {
-    most_advanced_of(workload, workload.newest(), candidates)
-}
-
-/// Like [`most_advanced`], for candidates that `set` creates.
-pub(super) fn most_advanced_of<'a>(
     workload: &Workload<'a>,
     set: Option<&'a ReplicaSetView>,
     candidates: impl Iterator<Item = Replacement<'a>>,
@@ -330,18 +327,13 @@ pub(super) fn most_advanced_of<'a>(
     if let Replacement::Starting(pod) = nearest
         && let Some(claim) = workload.exclusive_claim
         && pod.node.is_some()
-        && is_running_on_other_node(workload, pod)
+        && workload
+            .active_pods()
+            .any(|it| it.phase == PodPhase::Running && it.node != pod.node)
     {
         return Replacement::AwaitsVolume(pod, claim);
     }
     nearest
-}
-
-/// Returns whether the workload has a running pod on another node than that of `pod`.
-fn is_running_on_other_node(workload: &Workload<'_>, pod: &PodView) -> bool {
-    workload
-        .active_pods()
-        .any(|other| other.phase == PodPhase::Running && other.node != pod.node)
 }
 
 /// Returns the state of a pod that cannot yet release a hold.

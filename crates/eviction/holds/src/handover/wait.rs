@@ -107,7 +107,9 @@ fn is_last_pod(
 
 impl Handover<'_> {
     fn evidence(&self, outlook: Outlook, now: Timestamp) -> Evidence {
-        let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
+        let awaits_recreate = self.awaited == Awaited::Restart
+            && self.workload.deployment.strategy == crate::view::Strategy::Recreate;
+        let is_restart_denied = outlook.budget_denies && awaits_recreate;
         let removal = self.workload.removal_of(self.victim);
         let replica_set = self.workload.replica_set_of(self.victim);
 
@@ -127,11 +129,6 @@ impl Handover<'_> {
             expects_capacity: outlook.is_node_being_added || outlook.is_node_returning,
             is_excluded_by_own_pods: outlook.is_excluded_by_own_pods,
         }
-    }
-
-    fn awaits_recreate(&self) -> bool {
-        self.awaited == Awaited::Restart
-            && self.workload.deployment.strategy == crate::view::Strategy::Recreate
     }
 }
 

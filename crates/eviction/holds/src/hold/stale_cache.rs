@@ -8,7 +8,7 @@
 
 use jiff::Timestamp;
 
-use super::{Facts, Request, Rules, needs_no_protection};
+use super::{Facts, Request, Rules, ignored_by_policy, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
 use crate::handover::default_policy;
 use crate::policy::{self, BudgetEffect, Protection};
@@ -103,12 +103,9 @@ pub fn assume_ready(
     now: Timestamp,
 ) -> Option<PodView> {
     let pod = facts.victim.filter(|pod| pod.is_active())?;
-    let is_protected = supported_protection(facts, now).is_some_and(|protection| {
-        let settings = &protection.settings;
-        let removal = facts.workload.and_then(|workload| workload.removal_of(pod));
-        let gives_up = settings.is_default_policy()
-            && default_policy::client_without_retries(settings, request.evictor, removal).is_some();
-        !gives_up && !policy::evictor_matches(&settings.ignore_evictors, request.evictor)
+    let protected = facts.workload.zip(supported_protection(facts, now));
+    let is_protected = protected.is_some_and(|(workload, protection)| {
+        ignored_by_policy(request, workload, &protection.settings, pod).is_none()
     });
     if !is_protected && !is_policy_unseen {
         return None;

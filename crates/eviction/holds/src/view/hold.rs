@@ -113,7 +113,9 @@ impl HoldTrigger {
 }
 
 /// The reason that a pod is held.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr,
+)]
 pub enum HoldReason {
     /// The pod is waiting for its replacement.
     #[default]
@@ -240,7 +242,7 @@ impl WaitReason {
 }
 
 /// The method that a handover uses to start a replacement pod.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Mode {
     /// Restart the Deployment with one rollout. Requires a single replica.
     #[default]
@@ -254,11 +256,7 @@ pub enum Mode {
 impl Mode {
     /// Returns the value used in a HandoverPolicy and in the annotation.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Restart => "Restart",
-            Self::Scale => "Scale",
-            Self::Detach => "Detach",
-        }
+        self.into()
     }
 }
 
@@ -450,11 +448,7 @@ impl HoldReason {
 
     /// Returns the value of `spec.reason`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Handover => "Handover",
-            Self::Busy => "Busy",
-            Self::Retire => "Retire",
-        }
+        self.into()
     }
 
     /// Returns the hold's name suffix. A pod can be held for several reasons in turn, and each hold needs a unique name.

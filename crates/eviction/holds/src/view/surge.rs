@@ -157,30 +157,10 @@ pub struct SurgeRecord {
     pub renewed: bool,
 }
 
-/// The stage of a surge. A surge starts as [`Stage::Raised`] and ends when its record is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// The count is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change the amount.
-    Raised,
-    /// Another client set the count, and Belay [raised it again](SurgeRecord::renewed). There is no third attempt.
-    Renewed,
-    /// The original count is restored, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::cleared`]. The record
-    /// remains until the released pods are gone.
-    Restored,
-}
-
 impl SurgeRecord {
-    pub fn stage(&self) -> Stage {
-        match (self.surge > 0, self.renewed) {
-            (true, false) => Stage::Raised,
-            (true, true) => Stage::Renewed,
-            (false, _) => Stage::Restored,
-        }
-    }
-
     /// Returns whether the surge currently adds replicas.
     pub fn is_raised(&self) -> bool {
-        self.stage() != Stage::Restored
+        self.surge > 0
     }
 
     /// Returns the record with `surge` added replicas for the `awaited` pods.

@@ -121,8 +121,8 @@ fn status_is_updated_once_a_minute_despite_stale_cache() {
 fn queue_deduplicates_and_counts_overflow() {
     let (recorder, mut entries) = queue();
     let spec = hold(HoldTrigger::Eviction, None).spec;
-    recorder.record("shop", spec.clone());
-    recorder.record("shop", spec.clone());
+    recorder.record("shop", None, spec.clone());
+    recorder.record("shop", None, spec.clone());
     recorder.record(
         "shop",
         HoldSpec {

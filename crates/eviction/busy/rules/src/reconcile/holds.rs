@@ -135,20 +135,16 @@ fn is_job_finished(reason: &str) -> bool {
 fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
     let (due_at, write) = history::next_write(hold, pod_exists, input.history_ttl);
-    if input.now < due_at {
-        plan.wake(Some(due_at));
-        return Vec::new();
-    }
-    vec![write]
+    write_at(due_at, write, plan, input.now)
 }
 
-/// Deletes the hold if `time` has come, and otherwise schedules a reconcile for that time.
-fn delete_at(time: Timestamp, hold: &HoldView, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
+/// Returns the write if `time` has come, and otherwise schedules a reconcile for that time.
+fn write_at(time: Timestamp, write: Action, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
     if now < time {
         plan.wake(Some(time));
         return Vec::new();
     }
-    vec![Action::delete(hold)]
+    vec![write]
 }
 
 /// Deletes the hold of an idle pod that could have been evicted for [`DRAIN_ABANDONED_AFTER`], but still exists.
@@ -170,7 +166,7 @@ fn delete_if_abandoned(
         && let Some(released_at) = hold.status.released_at
     {
         let until = later(released_at, DEFAULT_ABANDON_AFTER);
-        return delete_at(until, hold, plan, input.now);
+        return write_at(until, Action::delete(hold), plan, input.now);
     }
 
     // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
@@ -183,7 +179,7 @@ fn delete_if_abandoned(
     }
 
     let until = later(quiet_since, DRAIN_ABANDONED_AFTER);
-    delete_at(until, hold, plan, input.now)
+    write_at(until, Action::delete(hold), plan, input.now)
 }
 
 fn reconcile_open_hold(

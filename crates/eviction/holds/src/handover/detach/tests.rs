@@ -46,11 +46,16 @@ fn hold_is_updated_before_the_pod_is_detached_and_nothing_else_is_written() {
 }
 
 #[test]
-fn handover_costs_nine_writes() {
-    let steps: [fn(&mut Scene); 6] = [
+fn handover_costs_eight_writes() {
+    let steps: [fn(&mut Scene); 7] = [
         |_| (),
         |_| (),
-        |scene| scene.add_pod("x").phase = PodPhase::Pending,
+        |scene| {
+            let pod = scene.add_pod("x");
+            pod.phase = PodPhase::Pending;
+            pod.node = None;
+        },
+        |scene| scene.named("x").node = Some("node-2".into()),
         |scene| scene.named("x").phase = PodPhase::Running,
         |scene| scene.named("x").ready_since = Some(scene.now),
         |scene| drop(scene.pods.remove(0)),
@@ -66,8 +71,21 @@ fn handover_costs_nine_writes() {
     }
 
     assert_eq!(scene.holds[0].status.phase, Phase::Completed);
-    // The webhook's creation of the hold is the ninth.
-    assert_eq!(writes.len(), 8, "{writes:#?}");
+    // The webhook's creation of the hold is the eighth.
+    assert_eq!(writes.len(), 7, "{writes:#?}");
+}
+
+#[test]
+fn missing_replacement_is_reported_after_five_seconds() {
+    let mut scene = Scene::crowded(Mode::Detach, 1);
+    scene.settle();
+    assert_eq!(scene.summary(), ["AwaitingDetach detached"]);
+    assert_eq!(scene.plan().wake_at, Some(after(5)));
+
+    scene.now = after(5);
+    scene.settle();
+    assert_eq!(scene.summary(), ["ReplacementNotCreated detached"]);
+    assert_eq!(scene.holds[0].status.wait.unwrap().since, START);
 }
 
 #[test]
@@ -139,7 +157,7 @@ fn concurrent_drains_do_not_wait_for_each_other() {
     ready(&mut scene, "x");
     assert_eq!(
         [&scene.summary()[0], &scene.summary()[2]],
-        [DONE, "ReplacementNotCreated detached"]
+        [DONE, "AwaitingDetach detached"]
     );
 }
 
@@ -179,7 +197,7 @@ fn pods_wait_their_turn_next_to_a_broken_pod() {
     scene.scale_to(3);
     scene.settle();
     for (name, expected) in [
-        ("x", [DONE, "ReplacementNotCreated detached"]),
+        ("x", [DONE, "AwaitingDetach detached"]),
         ("y", [DONE, DONE]),
     ] {
         scene.now += jiff::SignedDuration::from_secs(10);
@@ -222,7 +240,7 @@ fn deletion_of_one_pod_does_not_release_another() {
     scene.settle();
     assert_eq!(
         scene.summary(),
-        ["VictimGone evicted", DONE, "ReplacementNotCreated detached"]
+        ["VictimGone evicted", DONE, "AwaitingDetach detached"]
     );
 }
 
@@ -439,7 +457,7 @@ fn switch_to_another_method_finishes_the_detached_pod_and_detaches_no_other() {
     assert_eq!(scene.settle(), []);
     assert_eq!(
         scene.summary(),
-        ["ReplacementNotCreated detached", "AwaitingDetach"]
+        ["AwaitingDetach detached", "AwaitingDetach"]
     );
     scene.add_pod("x").ready_since = Some(START);
     assert!(

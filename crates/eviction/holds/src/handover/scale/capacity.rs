@@ -193,7 +193,8 @@ pub(in crate::handover) fn awaited<'a>(
             situation::replacement_state(pod, is_on_stable_node, capacity.required_ready_seconds)
         });
     Awaited::SurgePod {
-        replacement: situation::most_advanced(workload, states).unless_quota_is_freed(workload),
+        replacement: situation::most_advanced(workload, workload.newest(), states)
+            .unless_quota_is_freed(workload),
         serving: capacity.available_without(&victim.uid, record.since),
         floor: record.floor,
     }

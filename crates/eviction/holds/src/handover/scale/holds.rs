@@ -9,7 +9,6 @@ use super::scale_target::ScaleTarget;
 use crate::action::Action;
 use crate::drain;
 use crate::handover::hold_status::release;
-use crate::handover::live::LivePod;
 use crate::handover::open_hold::OpenHold;
 use crate::handover::plan::{Context, Input, Plan};
 use crate::handover::{Workload, proactive};
@@ -89,7 +88,10 @@ impl<'a> HeldPods<'a> {
             if !is_running(workload, uid) {
                 match input.live {
                     None => pods.needs_live_pods = true,
-                    Some(live) if is_running_live(live, uid) => {}
+                    Some(live)
+                        if live
+                            .iter()
+                            .any(|it| it.pod.is_active() && *it.pod.uid == **uid) => {}
                     Some(_) => continue,
                 }
             }
@@ -161,12 +163,6 @@ pub(super) fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &Hold
 /// Returns whether the pod exists and is neither terminating nor finished.
 fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
     workload.active_pods().any(|pod| &*pod.uid == uid)
-}
-
-/// Like [`is_running`], for the pods of a live read.
-fn is_running_live(live: &[LivePod], uid: &str) -> bool {
-    live.iter()
-        .any(|live| live.pod.is_active() && &*live.pod.uid == uid)
 }
 
 /// Releases the hold because enough other pods are available.

@@ -18,13 +18,13 @@ use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::hold_status::release;
-use crate::handover::open_hold::{self, Method, OpenHold};
+use crate::handover::open_hold::{Method, OpenHold, Stage};
 use crate::handover::plan::{Context, Plan};
 use crate::handover::progress::REJECTED_WAIT;
 use crate::handover::{LivePod, min_ready};
 use crate::policy::Unsupported;
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
-use crate::view::surge::{Stage, SurgeRecord};
+use crate::view::surge::SurgeRecord;
 use crate::view::{PodView, ScaleDownMark};
 
 const NO_HELD_PODS: &str = "no held pods remain";
@@ -46,8 +46,8 @@ pub(in crate::handover) struct Scale<'a> {
 
 impl<'a> Method<'a> for Scale<'a> {
     /// A pod is replaced once the surge record says so. [`ScaleReconciler`] writes that record after a live read.
-    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> open_hold::Stage {
-        let replaced = open_hold::Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
+    fn stage(&mut self, hold: &'a HoldView, pod: &'a PodView, _: &mut Plan) -> Stage {
+        let replaced = Stage::Ended(Outcome::HandedOver, holds::ENOUGH_PODS.to_owned());
 
         if let Some(record) = ScaleTarget::for_workload(self.cx.workload).record {
             let is_late =
@@ -55,7 +55,7 @@ impl<'a> Method<'a> for Scale<'a> {
             if is_late || is_released_by_surge(self.cx.workload, &pod.uid) {
                 return replaced;
             }
-            return open_hold::Stage::Unfinished;
+            return Stage::Unfinished;
         }
 
         let has_spare_pod = self.cx.unsupported().is_some()
@@ -64,7 +64,7 @@ impl<'a> Method<'a> for Scale<'a> {
             self.spare_pods_used += 1;
             return replaced;
         }
-        open_hold::Stage::Unfinished
+        Stage::Unfinished
     }
 
     fn has_removed(&self, hold: &HoldView) -> bool {
@@ -622,13 +622,13 @@ impl ScaleReconciler<'_> {
             .base(if is_raised { record.base } else { replicas });
         let surge = self.desired_surge(open.len(), base);
 
-        if surge <= 0 && record.stage() == Stage::Raised {
+        if surge <= 0 && !record.renewed {
             // The new value leaves no capacity for a surge. The holds remain open and wait for the pods that it adds.
             let mut steps = self.forget_surge_in_holds();
             steps.extend(self.end("the autoscaler's maximum allows no further replica"));
             return steps;
         }
-        if record.stage() == Stage::Renewed {
+        if record.renewed {
             return self.give_up_after_second_change();
         }
         self.renew_surge(record, base, surge)

@@ -24,7 +24,7 @@ use self::scenario::Scenario;
 const DEFAULT_SEEDS: u64 = 2500;
 
 /// Later seeds that have failed.
-const REGRESSIONS: [u64; 9] = [
+const REGRESSIONS: [u64; 10] = [
     9121,  // The quota is full, and the hold starts before the Deployment is observed.
     12405, // A rollout has opened the budget, and the client does not retry.
     17973, // A rollout's pod takes the quota of a StatefulSet's member.
@@ -33,6 +33,7 @@ const REGRESSIONS: [u64; 9] = [
     11786, // A budget denies the eviction of a replaced pod until its Spot instance terminates.
     21046, // A hold fails while the workload's other holds wait for a rollout's rejected pod.
     43246, // Two drains hold one pod each, and both holds stall in the same second.
+    22022, // A rollout takes a member's quota while a ready replacement waits for minReadySeconds.
     46729, // A second drain evicts the replacement, and the ReplicaSet creates another one.
 ];
 

@@ -50,13 +50,14 @@ fn surge_is_raised_renewed_and_restored() {
     let renewed = raised.renewed(Some(5), 5, 4);
     let lowered_by = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
     let table = [
-        (&raised, Stage::Raised, Some(5)),
-        (&lowered_by(&raised, 1), Stage::Raised, Some(4)),
-        (&lowered_by(&raised, 2), Stage::Restored, Some(3)),
-        (&renewed, Stage::Renewed, Some(7)),
-        (&renewed.cleared(), Stage::Restored, Some(5)),
+        (&raised, (true, false), Some(5)),
+        (&lowered_by(&raised, 1), (true, false), Some(4)),
+        (&lowered_by(&raised, 2), (false, false), Some(3)),
+        (&renewed, (true, true), Some(7)),
+        (&renewed.cleared(), (false, true), Some(5)),
     ];
-    for (record, stage, field_value) in table {
-        assert_eq!((record.stage(), record.field_value()), (stage, field_value));
+    for (record, raised_and_renewed, field_value) in table {
+        assert_eq!((record.is_raised(), record.renewed), raised_and_renewed);
+        assert_eq!(record.field_value(), field_value);
     }
 }

@@ -57,6 +57,8 @@ fn surge_ends_only_after_eviction_requests_stop() {
             at_second(361).with(|stage| {
                 stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::NodeRemoval;
                 stage.cordoned.push("node-a");
+                stage.protection.as_mut().unwrap().settings.trigger =
+                    crate::policy::Trigger::OnNodeRemoval;
             }),
             &[],
         ),
