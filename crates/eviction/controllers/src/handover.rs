@@ -683,13 +683,14 @@ fn log_action(key: &WorkloadKey, action: &Action) {
             );
         }
         Action::Surge {
+            scaler_kind,
             object,
             number,
             record,
-            ..
         } => {
             tracing::info!(
-                workload = %key, object = %object.name, number, surge = record.as_ref().map_or(0, |it| it.surge),
+                workload = %key, kind = scaler_kind.kind(), object = %object.name, number,
+                surge = record.as_ref().map_or(0, |it| it.surge),
                 "set the replica count to start or end the replacement of a pod that is being evicted"
             );
         }

@@ -305,7 +305,6 @@ pub struct Held {
     /// printing anything (client-go `rest/with_retry.go`). It is therefore set only if the release is expected before
     /// the client's own five-second retry.
     pub retry_after_seconds: Option<i32>,
-
     /// The workload's pod template, if the pod is held for a handover.
     pub template: Option<TemplateView>,
 }

@@ -15,7 +15,6 @@ pub mod drain_command;
 pub mod dry_run;
 pub mod endpoint_removal;
 mod frozen;
-
 mod hold_status;
 pub mod last_pod;
 mod life_cycle;

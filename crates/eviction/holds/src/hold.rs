@@ -22,7 +22,6 @@ use crate::answer::{self, Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState};
 use crate::evictors;
 use crate::handover::awaited::Awaited;
-
 use crate::handover::{
     Workload, deadlines, default_policy, detach, method, restart, scale, step, wait,
 };

@@ -6,7 +6,6 @@
 //!
 //! For an eviction, [`eviction::decide`] computes the response from the views. The recorded hold wakes the controller,
 //! and [`handover::reconcile`] returns the writes.
-
 //!
 //! This crate may depend only on `belay-kube-rules` and `belay-messages`.
 

@@ -402,12 +402,10 @@ impl EvictionCheck<'_> {
             victim_name: pod.name.to_string(),
             victim_uid: pod.uid.to_string(),
             victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
-
             reason,
             workload: self.workload_ref(),
             evictor: self.request.evictor.to_owned(),
             tainted_by: self.facts.tainted_by,
-
             requested_at,
             deadline: until,
             ..HoldSpec::default()

@@ -85,6 +85,18 @@ fn first_rejection(mut quotas: Vec<ResourceQuota>, pods: &[(PodSpec, u32)]) -> O
     None
 }
 
+/// Returns why the quotas reject a pod once the `members` have returned.
+fn rejection_after(
+    mut quotas: Vec<ResourceQuota>,
+    members: &[(PodSpec, u32)],
+    pod: &PodSpec,
+) -> Option<String> {
+    for (spec, count) in members {
+        reserve_quota(&mut quotas, spec, *count);
+    }
+    rejects_another_pod(&quotas, pod)
+}
+
 /// The cached ResourceQuotas by namespace and name. A change enqueues the namespace's policies. Cheap to clone.
 #[derive(Clone)]
 pub struct Quotas {
@@ -113,8 +125,8 @@ impl Quotas {
         );
     }
 
-    /// Returns why a quota has no room for the evicted members of the namespace's StatefulSets, and then for another pod
-    /// like `sample`.
+    /// Returns why a quota has no room for another pod like `sample` after the evicted members of the namespace's
+    /// StatefulSets. Without a sample, returns why it has none for those members.
     ///
     /// Unlike a ReplicaSet's pod, such a member is recreated only after the members before it are ready.
     pub async fn reject(
@@ -129,11 +141,12 @@ impl Quotas {
             return Ok(None);
         }
 
-        let mut pods = evicted_members(client, index, namespace).await?;
-        if let Some(sample) = sample {
-            pods.push((read_spec(client, namespace, sample).await?, 1));
-        }
-        Ok(first_rejection(quotas, &pods))
+        let members = evicted_members(client, index, namespace).await?;
+        let Some(sample) = sample else {
+            return Ok(first_rejection(quotas, &members));
+        };
+        let spec = read_spec(client, namespace, sample).await?;
+        Ok(rejection_after(quotas, &members, &spec))
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {

@@ -12,7 +12,6 @@ fn held(reason: &'static str) -> Held {
         message,
         deadline: Timestamp::MAX,
         retry_after_seconds: None,
-
         template: None,
     }
 }

@@ -13,7 +13,6 @@ use jiff::Timestamp;
 use super::default_policy;
 use super::plan::Input;
 use super::situation::Workload;
-
 use crate::policy::Mode;
 use crate::time::{CLIENT_RETRY, earlier, later};
 use crate::view::hold::{HoldSpec, HoldView, Outcome, deadline};

@@ -223,14 +223,20 @@ pub fn is_drain_canceled(settings: &Settings, hold: &HoldView) -> bool {
 /// Returns whether the default policy is all that delays an eviction. A budget that needs an extra pod denies the eviction
 /// anyway, until that pod is ready.
 pub(crate) fn is_only_obstacle(workload: &Workload<'_>) -> bool {
-    workload.must_do_no_harm()
-        || (workload.consent == Consent::Default && workload.has_extra_ready_pod())
+    let ready = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since.is_some());
+    let has_extra_pod = ready.count() > workload.deployment.replicas.unsigned_abs() as usize;
+    workload.must_do_no_harm() || (workload.consent == Consent::Default && has_extra_pod)
 }
 
-/// Returns whether no pod may be added, because it would exceed `maxSurge`.
-pub(super) fn lacks_surge_capacity(workload: &Workload<'_>) -> bool {
+/// Returns how many more pods `maxSurge` allows. It is negative if a rollout has added its pod after a handover did.
+pub(super) fn surge_capacity(workload: &Workload<'_>) -> i64 {
+    if !workload.must_do_no_harm() {
+        return i64::MAX;
+    }
     let deployment = workload.deployment;
     let replicas = deployment.replicas.unsigned_abs();
     let limit = replicas.saturating_add(deployment.strategy.max_surge_pods(replicas));
-    workload.must_do_no_harm() && workload.active_pods().count() >= limit as usize
+    i64::from(limit) - workload.active_pods().count() as i64
 }

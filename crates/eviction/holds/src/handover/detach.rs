@@ -25,7 +25,7 @@ use super::endpoint_removal::{self, Step};
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Context, Plan};
 use super::situation::{self, Replacement, Workload};
-use super::{backoff, default_policy, min_ready, preflight, startup};
+use super::{backoff, default_policy, min_ready, startup};
 use crate::action::{Action, Detachment};
 use crate::drain::is_unrequested;
 use crate::policy::Settings;
@@ -252,18 +252,14 @@ impl<'a> Method<'a> for Detach<'a> {
         Stage::Unfinished
     }
 
-    /// Returns the pod, so that its ReplicaSet deletes a replacement that does harm. One that crashes, for example on a
-    /// lock, would remain in its backoff. One that is not ready must not keep the quota that other pods need.
+    /// Returns a single replica whose replacement crashes, for example on a lock, so that its ReplicaSet deletes that
+    /// replacement. It would otherwise remain in its backoff, and a budget could deny its eviction.
     fn undo(&self, pod: &PodView) -> Option<Action> {
         let workload = self.cx.workload;
         let is_crashing = self.cx.settings.is_default_policy()
             && workload.deployment.replicas == 1
             && workload.active_pods().any(backoff::is_backing_off);
-        let takes_quota =
-            preflight::harm_of_rollout(self.cx.input).is_some() && !workload.has_extra_ready_pod();
-
-        let does_harm = is_crashing || takes_quota;
-        (does_harm && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
+        (is_crashing && pod.is_detached()).then(|| Action::UnmarkPod { pod: pod.object() })
     }
 
     fn advance(&self, holds: Vec<OpenHold<'a>>, plan: &mut Plan) {
@@ -379,7 +375,7 @@ impl<'a> Detach<'a> {
     fn free_slots(&self) -> usize {
         let can_detach = self.is_enabled
             && self.cx.unsupported().is_none()
-            && !default_policy::lacks_surge_capacity(self.cx.workload);
+            && default_policy::surge_capacity(self.cx.workload) > 0;
         if !can_detach {
             return 0;
         }
@@ -415,7 +411,8 @@ impl<'a> Detach<'a> {
     }
 
     /// Returns whether the pod has just been detached, and its replacement is being created or scheduled. These steps
-    /// usually take less than a second, so the status reports them only if they last.
+    /// usually take less than a second, so the status reports them only if they last. A return of the pod in that time is
+    /// not counted as a revert.
     fn is_brief_step(&self, open: &OpenHold<'_>, plan: &mut Plan) -> bool {
         let status = &open.hold.status;
         let is_unplaced = match open.awaited {

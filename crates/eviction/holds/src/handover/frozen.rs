@@ -8,12 +8,14 @@
 #[cfg(test)]
 mod tests;
 
+use jiff::Timestamp;
+
 use super::plan::{Input, Plan};
 use super::situation::Workload;
 use crate::action::Action;
 use crate::time::{COMPONENT_WAIT, later};
 use crate::view::ReplicaSetView;
-use crate::view::hold::{HoldStatus, HoldView, Mode, Phase};
+use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
 
 /// Returns whether the ReplicaSet lacks pods, and reports no reason for that.
 pub(super) fn is_frozen(workload: &Workload<'_>, set: &ReplicaSetView) -> bool {
@@ -31,7 +33,7 @@ pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan
         let holds = input.holds.iter().map(|(hold, _)| *hold);
         let latest = holds
             .filter(is_from_set)
-            .filter_map(|hold| Some((hold.status.restarted_at.or(hold.status.released_at)?, hold)))
+            .filter_map(|hold| Some((last_prompted_at(&hold.status)?, hold)))
             .max_by_key(|(prompted_at, _)| *prompted_at);
         let Some((prompted_at, hold)) = latest else {
             continue;
@@ -52,5 +54,13 @@ pub(super) fn wake_replica_sets(input: &Input<'_>, workload: &Workload<'_>, plan
             Action::update(hold, status),
             Action::WakeReplicaSet { set: set.object() },
         ]);
+    }
+}
+
+/// A pod can be gone before its hold has recorded that it was detached.
+fn last_prompted_at(status: &HoldStatus) -> Option<Timestamp> {
+    match status.outcome {
+        Some(Outcome::VictimGone) => status.restarted_at.or(status.released_at),
+        _ => status.restarted_at,
     }
 }

@@ -13,12 +13,10 @@
 
 use jiff::Timestamp;
 
-use super::plan::{Context, Input, Plan};
-use super::{deadlines, proactive};
+use super::plan::{Input, Plan};
 use crate::action::{Action, Event};
 use crate::answer::format_time;
 use crate::drain;
-use crate::time::later;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
 
 /// Returns the `EvictionHeld` Events when a hold is first reconciled. Proactive holds are skipped, because they have
@@ -50,21 +48,6 @@ pub(super) fn held_events(hold: &HoldView) -> Vec<Action> {
         Action::Event(Event::for_hold(hold, "EvictionHeld", "Hold", note)),
         Action::Event(Event::held_on_node(hold, node_note)),
     ]
-}
-
-/// Returns whether an open hold is abandoned: its eviction was requested, its drain is over, and no ongoing node
-/// removal triggered it. The start of its turn counts as a request, so that all pods move even if the client asks only once.
-pub(super) fn is_abandoned(cx: Context<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
-    let is_node_removal_ongoing = hold.spec.trigger == HoldTrigger::NodeRemoval
-        && proactive::is_triggered_by_node(cx, &hold.spec.victim_node);
-    if is_node_removal_ongoing || drain::is_unrequested(hold) {
-        return false;
-    }
-
-    let pause = hold.abandon_after(cx.input.rules.abandon_after);
-    let turn = deadlines::turn_started_at(cx.input, hold);
-    is_drain_over(cx.input, hold, plan)
-        && turn.is_none_or(|at| plan.is_due(later(at, pause), cx.now))
 }
 
 /// Returns whether a hold's drain is over. If not, schedules a reconcile for when it could be.

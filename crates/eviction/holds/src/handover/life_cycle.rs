@@ -9,19 +9,18 @@ use super::awaited::Awaited;
 use super::detach::Detach;
 use super::endpoint_removal::removal_start;
 
-use super::hold_status::{is_abandoned, release};
+use super::hold_status::{is_drain_over, release};
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Context, Input, Outlook, Plan};
 use super::restart::Restart;
 use super::scale::Scale;
 use super::wait::{self, Wait};
 use super::{deadlines, default_policy, last_pod, min_ready, preflight, proactive, step};
-
 use crate::drain::is_unrequested;
-use crate::policy::Mode;
+use crate::policy::{BudgetEffect, Mode};
 use crate::time::{SKEW, later};
 use crate::view::PodView;
-use crate::view::hold::{HoldStatus, HoldView, Outcome};
+use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome};
 
 /// What becomes of an open hold.
 enum Next<'a> {
@@ -147,8 +146,9 @@ impl<'a> LifeCycle<'a> {
                 Wait::Continue(wait) => open.status.wait = Some(wait),
                 Wait::Release(message) => {
                     // The budgets were read for one eviction, so a hold that depends on them needs another reconcile.
-                    // No budget keeps a pod whose hold must do no harm, so such holds end together.
-                    if !cx.workload.must_do_no_harm() {
+                    // The default holds of a workload without a budget end together.
+                    if !cx.settings.is_default_policy() || cx.workload.budget != BudgetEffect::None
+                    {
                         self.outlook = None;
                     }
                     return Next::Release(Outcome::Failed, message);
@@ -286,4 +286,21 @@ impl<'a> LifeCycle<'a> {
 fn is_starting(open: &OpenHold<'_>) -> bool {
     let has_no_obstacle = matches!(open.awaited, Awaited::Rolling(pod) if pod.obstacle().is_none());
     has_no_obstacle && !last_pod::is_stalled(open.hold)
+}
+
+/// Returns whether an open hold is abandoned: its eviction was requested, its drain is over, and no ongoing node
+/// removal triggered it.
+fn is_abandoned(cx: Context<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
+    let is_node_removal_ongoing = hold.spec.trigger == HoldTrigger::NodeRemoval
+        && proactive::is_triggered_by_node(cx, &hold.spec.victim_node);
+    if is_node_removal_ongoing || is_unrequested(hold) || !is_drain_over(cx.input, hold, plan) {
+        return false;
+    }
+
+    // In a surge, the start of a turn counts as a request, so that all pods move even if the client asks only once.
+    let pause = hold.abandon_after(cx.input.rules.abandon_after);
+    match deadlines::turn_started_at(cx.input, hold) {
+        Some(at) if cx.settings.mode == Mode::Scale => plan.is_due(later(at, pause), cx.now),
+        _ => true,
+    }
 }

@@ -294,10 +294,15 @@ impl ReleasedPod<'_> {
         is_rejected && !self.is_handed_over() && !self.is_node_terminating()
     }
 
-    /// Returns whether a detached pod must be evicted, even if its drain was canceled.
+    /// Returns whether a detached pod must be evicted, even if its drain was canceled. A pod above `maxSurge` can keep the
+    /// quota that other pods need, so it does not wait for its client's retry.
     fn must_leave(&self) -> bool {
+        let Self { workload, pod, .. } = self;
+        let is_surplus = default_policy::surge_capacity(workload) < 0;
+
         self.is_node_terminating()
-            || (self.is_handed_over() && is_still_replaced(self.workload, self.pod, self.now))
+            || (self.is_handed_over() && is_still_replaced(workload, pod, self.now))
+            || (!self.is_handed_over() && is_surplus && workload.has_removal_signal(pod))
     }
 
     /// A user's canceled drain of a node that Karpenter has only tainted looks like a managed Karpenter. A pod without a

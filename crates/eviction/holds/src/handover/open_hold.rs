@@ -30,7 +30,6 @@ pub(super) trait Method<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Unfinished,
-
     /// The pod is replaced, but is still leaving its Services.
     LeavingServices,
     /// The handover has ended with this outcome and message.

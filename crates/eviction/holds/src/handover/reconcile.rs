@@ -53,7 +53,6 @@ pub fn reconcile(stored: &Input<'_>) -> Plan {
     maintain_objects(&input, &mut plan);
 
     persist_holds(&input, stored, &mut plan);
-
     plan
 }
 

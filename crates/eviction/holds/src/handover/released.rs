@@ -4,7 +4,6 @@ use jiff::Timestamp;
 
 use super::hold_status::{is_drain_over, with_remark};
 use super::plan::{Input, Plan};
-
 use super::{proactive, revisions, startup};
 use crate::action::Action;
 use crate::history;
@@ -152,5 +151,8 @@ fn delete_after_ttl(
     }
 
     let (due_at, write) = history::next_write(hold, victim.is_some(), input.rules.history_ttl);
-    Vec::from_iter(plan.is_due(due_at, input.now).then_some(write))
+    if !plan.is_due(due_at, input.now) {
+        return Vec::new();
+    }
+    vec![write]
 }

@@ -18,7 +18,6 @@
 use jiff::Timestamp;
 
 use super::awaited::Awaited;
-
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Context, Plan};
 use super::situation::{Replacement, Workload, most_advanced, replacement_state};

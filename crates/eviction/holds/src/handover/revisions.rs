@@ -142,10 +142,11 @@ fn why_stuck<'a>(
         return (!awaits_eviction).then_some(obstacle);
     }
 
-    if victim.is_some_and(PodView::is_active) {
-        let is_restarted = deployment
-            .record_for(hold)
-            .is_some_and(|it| !it.rolled_back);
+    if let Some(victim) = victim.filter(|victim| !victim.terminating) {
+        let is_restarted = victim.is_active()
+            && deployment
+                .record_for(hold)
+                .is_some_and(|it| !it.rolled_back);
         let has_stalled = hold.status.outcome == Some(Outcome::Failed);
         return (is_restarted && (has_stalled || is_drain_over(input, hold, plan)))
             .then_some(GIVEN_UP);

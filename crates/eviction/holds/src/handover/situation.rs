@@ -156,11 +156,6 @@ impl<'a> Workload<'a> {
             .any(|pod| pod.terminating && !pod.is_finished())
     }
 
-    pub(super) fn has_extra_ready_pod(&self) -> bool {
-        let ready = self.active_pods().filter(|pod| pod.ready_since.is_some());
-        ready.count() > self.deployment.replicas.unsigned_abs() as usize
-    }
-
     pub(super) fn has_detached_pod(&self) -> bool {
         self.active_pods().any(PodView::is_detached)
     }

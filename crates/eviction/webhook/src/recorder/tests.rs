@@ -125,6 +125,7 @@ fn queue_deduplicates_and_counts_overflow() {
     recorder.record("shop", None, spec.clone());
     recorder.record(
         "shop",
+        None,
         HoldSpec {
             reason: HoldReason::Busy,
             ..spec.clone()
@@ -140,6 +141,7 @@ fn queue_deduplicates_and_counts_overflow() {
     for number in 0..=QUEUE_CAPACITY {
         recorder.record(
             "shop",
+            None,
             HoldSpec {
                 victim_uid: format!("u-{number}"),
                 ..spec.clone()

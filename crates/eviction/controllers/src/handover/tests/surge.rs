@@ -498,6 +498,9 @@ async fn workload_is_skipped_until_cache_shows_the_detached_pod() {
     stage.controller.reconcile(&key()).await;
     assert_eq!(take_requests(&stage), [""; 0]);
 
+    let (path, mut replacement) = ready_pod("x", ago(0));
+    replacement["status"]["conditions"] = json!([]);
+    stored.put(&path, replacement);
     settle(&stage, &stored).await;
     assert!(stored.get(HOLD)["status"]["restartedAt"].is_string());
 }

@@ -31,3 +31,24 @@ fn members_are_rejected_only_if_they_exceed_the_quota_together() {
         );
     }
 }
+
+#[test]
+fn extra_pod_is_rejected_only_by_a_quota_that_it_uses() {
+    let quota: ResourceQuota = serde_json::from_value(json!({
+        "metadata": {"namespace": "shop", "name": "gpus"},
+        "spec": {"hard": {"requests.nvidia.com/gpu": "1"}},
+        "status": {"used": {"requests.nvidia.com/gpu": "0"}},
+    }))
+    .unwrap();
+    let with_gpu: PodSpec = serde_json::from_value(json!({
+        "containers": [{"name": "model", "resources": {"requests": {"nvidia.com/gpu": "1"}}}],
+    }))
+    .unwrap();
+    let members = [(with_gpu.clone(), 2)];
+
+    assert!(rejection_after(vec![quota.clone()], &members, &with_gpu).is_some());
+    assert_eq!(
+        rejection_after(vec![quota], &members, &PodSpec::default()),
+        None
+    );
+}

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::handover::plan::Input;
+use crate::handover::plan::{Input, Preflight};
 use crate::testing::{NEW, Scene, cordoned_long_ago, describe_plan, pod, replica_set};
 use crate::view::hold::{HoldStatus, HoldTrigger, Mode, Phase};
 use crate::view::{PodPhase, Startup, Strategy};
@@ -86,6 +86,25 @@ fn missing_replacement_is_reported_after_five_seconds() {
     scene.settle();
     assert_eq!(scene.summary(), ["ReplacementNotCreated detached"]);
     assert_eq!(scene.holds[0].status.wait.unwrap().since, START);
+}
+
+#[test]
+fn failed_pod_above_max_surge_is_evicted_without_its_client() {
+    for (has_second_extra_pod, expected) in [(false, "Failed detached"), (true, "Failed evicted")] {
+        let mut scene = detached(1);
+        scene.settings().consent = crate::policy::Consent::Default;
+        scene.removals.insert("node-1", cordoned_long_ago());
+        if has_second_extra_pod {
+            scene.add_pod("y");
+        }
+        scene.preflight = Some(Preflight {
+            member_rejection: Some("exceeded quota".into()),
+            ..Preflight::default()
+        });
+
+        scene.settle();
+        assert_eq!(scene.summary(), [expected]);
+    }
 }
 
 #[test]
@@ -197,7 +216,7 @@ fn pods_wait_their_turn_next_to_a_broken_pod() {
     scene.scale_to(3);
     scene.settle();
     for (name, expected) in [
-        ("x", [DONE, "AwaitingDetach detached"]),
+        ("x", [DONE, "ReplacementNotCreated detached"]),
         ("y", [DONE, DONE]),
     ] {
         scene.now += jiff::SignedDuration::from_secs(10);

@@ -131,12 +131,17 @@ impl ScaleReconciler<'_> {
             Some(record) => self.continue_surge(record, plan),
         };
 
-        let updates = |open: &OpenHold<'_>| {
-            let mut actions = surge_actions.iter();
-            actions.any(|action| matches!(action, Action::UpdateHold { hold, .. } if hold.uid == open.hold.uid))
-        };
-        for open in self.victims.open.iter().filter(|open| !updates(open)) {
-            plan.add(self.wait(open.clone()));
+        let updated_holds: BTreeSet<&str> = surge_actions
+            .iter()
+            .filter_map(|action| match action {
+                Action::UpdateHold { hold, .. } => Some(hold.uid.as_str()),
+                _ => None,
+            })
+            .collect();
+        for open in &self.victims.open {
+            if !updated_holds.contains(open.hold.uid.as_str()) {
+                plan.add(self.wait(open.clone()));
+            }
         }
         if !self.victims.open.is_empty() {
             min_ready::wake_when_available(self.cx.workload, plan, self.cx.now);
@@ -210,15 +215,18 @@ impl ScaleReconciler<'_> {
             return Vec::new();
         };
 
-        let wanted = self.desired_surge(eligible.len(), 0);
         let deployment = self.cx.workload.deployment;
-        let mut record =
-            self.scale_target
-                .new_record(deployment, wanted, self.awaited_uids(None), self.cx.now);
-        if !record.is_raised() || self.cx.unsupported().is_some() {
+        let base = self.scale_target.base(deployment.replicas);
+        let surge = self.desired_surge(eligible.len(), base);
+        if surge <= 0 || self.cx.unsupported().is_some() {
             return Vec::new();
         }
-        record.floor = self.capacity.floor(record.base);
+
+        let awaited = self.awaited_uids(None);
+        let mut record = self
+            .scale_target
+            .new_record(deployment, surge, awaited, self.cx.now);
+        record.floor = self.capacity.floor(base);
 
         let note = format!(
             "Raising {} of {} to {} to replace pod {} on node {} before it is evicted",

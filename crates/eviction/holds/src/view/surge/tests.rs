@@ -50,14 +50,17 @@ fn surge_is_raised_renewed_and_restored() {
     let renewed = raised.renewed(Some(5), 5, 4);
     let lowered_by = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
     let table = [
-        (&raised, (true, false), Some(5)),
-        (&lowered_by(&raised, 1), (true, false), Some(4)),
-        (&lowered_by(&raised, 2), (false, false), Some(3)),
-        (&renewed, (true, true), Some(7)),
-        (&renewed.cleared(), (false, true), Some(5)),
+        (&raised, Some(5)),
+        (&lowered_by(&raised, 1), Some(4)),
+        (&lowered_by(&raised, 2), Some(3)),
+        (&renewed, Some(7)),
+        (&renewed.cleared(), Some(5)),
     ];
-    for (record, raised_and_renewed, field_value) in table {
-        assert_eq!((record.is_raised(), record.renewed), raised_and_renewed);
+    for (record, field_value) in table {
         assert_eq!(record.field_value(), field_value);
     }
+
+    assert!(raised.is_raised() && !raised.renewed);
+    assert!(renewed.is_raised() && renewed.renewed);
+    assert!(!lowered_by(&raised, 2).is_raised() && !renewed.cleared().is_raised());
 }

@@ -45,7 +45,9 @@ fn replica_count_uses_policy_field_manager() {
                 .settings;
             settings.field_manager = manager.map(str::to_owned);
         });
-        stage.plan().field_manager
+        let plan = stage.plan();
+        assert!(plan.writes_workload());
+        plan.field_manager
     };
     assert_eq!(
         managers(Some("flux-client-side-apply")),
