@@ -44,7 +44,7 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::policies::quotas::Quotas;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
-use super::uncached::{self, UncachedPod};
+use super::uncached;
 use belay_cache::index::WorkloadKey;
 use belay_cache::project::scale_down::CostExclusions;
 use belay_cache::subset::PodSubset;
@@ -112,8 +112,8 @@ struct Decision {
     pod_query: Option<PodQuery>,
     /// The versions of the objects that set the replica count: the Deployment and its autoscaler.
     scaler_versions: Vec<ObjectVersion>,
-    /// Held pods that the plan treats as gone because they are not cached.
-    uncached: Vec<UncachedPod>,
+    /// The holds whose pods the plan treats as gone, because they are not cached.
+    uncached: Vec<HoldView>,
 }
 
 impl Decision {
@@ -647,12 +647,12 @@ fn scaler_versions(
     versions
 }
 
-/// Returns the pods that are missing from the cache while their holds are in effect.
-fn uncached_pods(holds: &[HoldAndPod<'_>], now: Timestamp) -> Vec<UncachedPod> {
+/// Returns the holds that are in effect, and whose pods are missing from the cache.
+fn uncached_pods(holds: &[HoldAndPod<'_>], now: Timestamp) -> Vec<HoldView> {
     holds
         .iter()
         .filter(|(hold, pod)| uncached::is_in_effect(hold, now) && pod.is_none())
-        .map(|(hold, _)| UncachedPod::of(hold))
+        .map(|(hold, _)| (*hold).clone())
         .collect()
 }
 

@@ -10,59 +10,40 @@ use kube::{Api, Client};
 
 use belay_client::call::with_timeout;
 
-/// A held pod that is not in the cache.
-pub struct UncachedPod {
-    namespace: String,
-    name: String,
-    uid: String,
-}
-
 /// Returns whether the webhook still denies evictions because of this hold.
 pub fn is_in_effect(hold: &HoldView, now: Timestamp) -> bool {
     !hold.status.phase.is_released() && now < hold.spec.deadline
 }
 
-impl UncachedPod {
-    pub fn of(hold: &HoldView) -> Self {
-        Self {
-            namespace: hold.namespace.clone(),
-            name: hold.spec.victim_name.clone(),
-            uid: hold.spec.victim_uid.clone(),
-        }
-    }
+/// Returns whether the API server confirms that the hold's pod is terminating, finished or gone.
+async fn is_gone(client: &Client, hold: &HoldView) -> bool {
+    let namespace = &hold.namespace;
+    let name = &hold.spec.victim_name;
 
-    /// Returns whether the API server confirms that the pod is terminating, finished or gone.
-    async fn is_gone(&self, client: &Client) -> bool {
-        let Self {
-            namespace,
-            name,
-            uid,
-        } = self;
-        let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-        match with_timeout(format!("Pod {namespace}/{name}"), api.get_opt(name)).await {
-            Ok(Some(pod)) => {
-                let is_same_pod = pod.metadata.uid.as_ref() == Some(uid);
-                !is_same_pod || !is_active(&pod)
-            }
-            Ok(None) => true,
-            Err(error) => {
-                tracing::warn!(
-                    %namespace,
-                    pod = %name,
-                    %error,
-                    "failed to check whether a held pod still exists; retrying (if this repeats, check that the \
-                     controller can get pods)"
-                );
-                false
-            }
+    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    match with_timeout(format!("Pod {namespace}/{name}"), api.get_opt(name)).await {
+        Ok(Some(pod)) => {
+            let is_same_pod = pod.metadata.uid.as_ref() == Some(&hold.spec.victim_uid);
+            !is_same_pod || !is_active(&pod)
+        }
+        Ok(None) => true,
+        Err(error) => {
+            tracing::warn!(
+                %namespace,
+                pod = %name,
+                %error,
+                "failed to check whether a held pod still exists; retrying (if this repeats, check that the \
+                 controller can get pods)"
+            );
+            false
         }
     }
 }
 
-/// Returns whether the API server confirms that all of these pods are terminating, finished or gone.
-pub async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
-    for pod in pods {
-        if !pod.is_gone(client).await {
+/// Returns whether the API server confirms that the pods of all these holds are terminating, finished or gone.
+pub async fn are_gone(client: &Client, holds: &[HoldView]) -> bool {
+    for hold in holds {
+        if !is_gone(client, hold).await {
             return false;
         }
     }

@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use belay_client::clock::Clock;
 use belay_holds::hold::unprotected::{PodRemoval, Verdict};
-use jiff::SignedDuration;
+use belay_holds::time::COMPONENT_WAIT;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 
 /// How often undecided removals are checked again.
 const RECHECK: Duration = Duration::from_secs(1);
-
-/// How long a follower keeps a removal. The same drain can evict the leader, and a second report is better than none.
-const FAILOVER: SignedDuration = SignedDuration::from_secs(30);
 
 /// Runs until `stop` is cancelled.
 pub fn run(shared: Shared, stop: CancellationToken) -> crate::ControlLoop {
@@ -52,7 +49,8 @@ fn report(shared: &Shared, removal: &PodRemoval) -> bool {
             shared.applier.publish_distinct_event(&event);
             true
         }
-        Verdict::Unprotected { .. } => now.duration_since(removal.at) >= FAILOVER,
+        // The same drain can evict the leader, and a second report is better than none.
+        Verdict::Unprotected { .. } => now.duration_since(removal.at) >= COMPONENT_WAIT,
         Verdict::NotReported => true,
     }
 }

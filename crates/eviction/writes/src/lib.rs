@@ -351,10 +351,8 @@ impl Applier {
         labels: HoldLabels,
         detach: Option<&Detachment>,
     ) -> ActionResult {
-        let write = pods::update_held_pod(&self.client, pod, |meta| {
-            held_pod::mark(meta, labels, detach)
-        });
-        self.write("Pod", describe_pod(pod), write).await?;
+        self.update_held_pod(pod, |meta| held_pod::mark(meta, labels, detach))
+            .await?;
         Ok(detach.map(|_| Superseded {
             uid: pod.uid.clone(),
             version: Superseded::ATTACHED.to_owned(),

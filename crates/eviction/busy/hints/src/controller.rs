@@ -16,7 +16,7 @@ use belay_busy_rules::{State, reconcile};
 use belay_controllers::ControlLoop;
 use belay_holds::action::Action;
 use belay_holds::ownership::MANAGED_ANNOTATION;
-use belay_holds::view::hold::HoldStatus;
+use belay_holds::view::hold::{HoldStatus, HoldView};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -32,7 +32,6 @@ use belay_client::clock::Clock;
 use belay_client::watch::{settled, synced};
 use belay_config::RuleSelector;
 use belay_controllers::queue::{PendingWrites, RETRY, Reconciler};
-use belay_controllers::uncached::UncachedPod;
 use belay_controllers::{OwnPod, Shared, queue, uncached};
 
 /// Requeue delay for a pod whose rule's inputs cannot be watched. The watch retries every few seconds and enqueues the
@@ -77,8 +76,8 @@ struct Decision {
     previous_memory: Option<ControllerMemory>,
     /// The rule and state to count the pod under.
     rule_and_state: Option<(usize, State)>,
-    /// Held pods that the plan treats as gone because they are not cached.
-    uncached: Vec<UncachedPod>,
+    /// The holds whose pods the plan treats as gone, because they are not cached.
+    uncached: Vec<HoldView>,
 }
 
 impl Controller {
@@ -340,8 +339,8 @@ fn cached_versions(facts: &BusyFacts<'_>) -> impl Iterator<Item = (String, Strin
         .chain(pod_version)
 }
 
-/// Returns the pods that are missing from the cache while their holds are in effect.
-fn uncached_pods(facts: &BusyFacts<'_>, now: Timestamp) -> Vec<UncachedPod> {
+/// Returns the holds that are in effect, and whose pods are missing from the cache.
+fn uncached_pods(facts: &BusyFacts<'_>, now: Timestamp) -> Vec<HoldView> {
     let governed_uid = facts
         .governed
         .as_ref()
@@ -352,7 +351,7 @@ fn uncached_pods(facts: &BusyFacts<'_>, now: Timestamp) -> Vec<UncachedPod> {
         .holds
         .iter()
         .filter(|hold| uncached::is_in_effect(hold, now) && !is_cached(&hold.spec.victim_uid))
-        .map(|hold| UncachedPod::of(hold))
+        .map(|hold| (*hold).clone())
         .collect()
 }
 
