@@ -134,7 +134,7 @@ pub enum Allowed {
     /// The field manager of the node's cordon, which this contains, shows a client that does not retry.
     IgnoredCordon(Box<str>),
     /// The workload's current state does not support a handover.
-    Unsupported(Unsupported),
+    Unsupported(Unsupported, String),
     /// The default policy holds evictions only on a node with a removal signal, such as a cordon.
     NoRemovalSignal,
     /// Under the default policy, a PodDisruptionBudget already protects the workload's last pod, and sets the pace.
@@ -195,7 +195,7 @@ impl Allowed {
             Self::NotReady => "NotReady",
             Self::NotProtected | Self::InvalidOptIn(_) => "NotProtected",
             Self::IgnoredEvictor | Self::IgnoredCordon(_) => "IgnoredEvictor",
-            Self::Unsupported(unsupported) => unsupported.reason(),
+            Self::Unsupported(why, _) => why.reason(),
             Self::NoRemovalSignal => "NoRemovalSignal",
             Self::LeftToBudget => "LeftToBudget",
             Self::OtherPodAvailable => "OtherPodAvailable",
@@ -224,10 +224,10 @@ impl Allowed {
                 Answer::Hold(held) => Some(held.dry_run_explanation()),
                 Answer::Allow(allowed) => allowed.dry_run_explanation(),
             },
-            Self::Unsupported(why) => Some(format!(
+            Self::Unsupported(why, _) => Some(format!(
                 "not protected ({}): {}",
                 why.reason(),
-                why.advice()
+                self.why_unprotected()?
             )),
             _ => self.why_unprotected(),
         }
@@ -251,7 +251,9 @@ impl Allowed {
     /// if the user needs no warning, as after a successful handover.
     pub(crate) fn why_unprotected(&self) -> Option<String> {
         let why = match self {
-            Self::Unsupported(unsupported) => return Some(unsupported.advice()),
+            Self::Unsupported(why, workload) => {
+                return Some(format!("{workload}: {}", why.advice()));
+            }
             Self::InvalidOptIn(why) | Self::ExcludedOptIn(why) | Self::ReleasedUnreplaced(why) => {
                 why
             }

@@ -233,7 +233,14 @@ fn decide_for_pod(
     if let Some(why) = unsupported
         && (why.ends_holds() || !drain.has_begun())
     {
-        return Decision::allow(Allowed::Unsupported(why));
+        let deployment = workload.deployment;
+        let name = format!(
+            "{} {}/{}",
+            deployment.kind.as_str(),
+            deployment.namespace,
+            deployment.name
+        );
+        return Decision::allow(Allowed::Unsupported(why, name));
     }
     if !drain.has_begun() {
         // `kubectl drain --dry-run=server` does not cordon the node.

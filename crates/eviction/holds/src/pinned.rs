@@ -128,7 +128,7 @@ pub fn candidate(
     };
     let by_policy = hold::decide(&real_request, rules, facts, None, now);
     let would_stop = match by_policy.answer {
-        Answer::Allow(Allowed::Unsupported(why)) => why != Unsupported::ZeroReplicas,
+        Answer::Allow(Allowed::Unsupported(why, _)) => why != Unsupported::ZeroReplicas,
         Answer::Allow(
             Allowed::NotProtected
             | Allowed::InvalidOptIn(_)

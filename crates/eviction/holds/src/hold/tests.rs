@@ -604,9 +604,12 @@ fn warnings_explain_dry_runs_and_unprotected_evictions() {
         ),
         (as_dry_run(Allowed::NotProtected), None),
         (
-            as_dry_run(Allowed::Unsupported(Unsupported::ZeroReplicas)),
+            as_dry_run(Allowed::Unsupported(
+                Unsupported::ZeroReplicas,
+                "Deployment shop/web".into(),
+            )),
             Some(
-                "belay: dry run: eviction would not be held (ZeroReplicas): the Deployment has zero replicas; there is \
+                "belay: dry run: eviction would not be held (ZeroReplicas): Deployment shop/web: the Deployment has zero replicas; there is \
                  no pod to protect",
             ),
         ),
@@ -617,9 +620,9 @@ fn warnings_explain_dry_runs_and_unprotected_evictions() {
             ),
         ),
         (
-            Allowed::Unsupported(Unsupported::ZeroReplicas),
+            Allowed::Unsupported(Unsupported::ZeroReplicas, "Deployment shop/web".into()),
             Some(
-                "belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is no pod to protect",
+                "belay: not protected (ZeroReplicas): Deployment shop/web: the Deployment has zero replicas; there is no pod to protect",
             ),
         ),
         (
@@ -654,6 +657,24 @@ fn warnings_explain_dry_runs_and_unprotected_evictions() {
             .warning()
             .is_some_and(|text| text.contains("could not be recorded"))
     );
+}
+
+#[test]
+fn warning_specifies_the_workload_and_its_fix() {
+    let scene = Scene::quiet().with(|scene| {
+        scene.settings().consent = crate::policy::Consent::Default;
+        scene.deployment.template.has_writable_volume = true;
+    });
+
+    let Answer::Allow(allowed) = Case::new(scene).decide().answer else {
+        panic!("the eviction is held");
+    };
+    let warning = allowed.warning().unwrap();
+    assert!(
+        warning.starts_with("belay: not protected (WritableVolume): Deployment shop/web: "),
+        "{warning}"
+    );
+    assert!(warning.contains("mount it read-only"), "{warning}");
 }
 
 #[test]

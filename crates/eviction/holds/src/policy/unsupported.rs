@@ -140,7 +140,7 @@ impl Unsupported {
                 .to_owned(),
             Self::DataStore => format!("the pod is a data store, and a second copy can split its data; {CONSENT}"),
             Self::WritableVolume => {
-                format!("the only pod has a writable volume, whose data a second copy can corrupt; {CONSENT}")
+                format!("the only pod has a writable volume, whose data a second copy can corrupt; mount it read-only if the pod only reads it, or {CONSENT}")
             }
             Self::NoSurge => "its strategy, Recreate or maxSurge: 0, allows no additional pod".to_owned(),
             Self::RequiredSpread => "its required topology spread would count the old pod".to_owned(),
