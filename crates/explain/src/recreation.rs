@@ -69,7 +69,8 @@ fn describe(pod: &PodFacts<'_>, verdict: &Verdict) -> String {
             )
         }
         Verdict::AlreadyReplaced => {
-            "a handover has detached the pod, so its ReplicaSet has already replaced it".to_owned()
+            "a handover has detached the pod, so its ReplicaSet replaces it without an eviction"
+                .to_owned()
         }
         Verdict::NotRecreated(cause) => describe_absence(*cause, controller, kind),
     }

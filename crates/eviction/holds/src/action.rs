@@ -282,11 +282,11 @@ impl Event {
     pub fn held_on_node(hold: &HoldView, note: String) -> Self {
         // The field path keeps the Events of different pods separate.
         let field = format!("pods[{}/{}]", hold.namespace, hold.spec.victim_name);
-        let node = Reference {
+        let regarding = Reference {
             field: Some(field),
             ..Reference::node(&hold.spec.victim_node)
         };
-        Self::new("", node, "EvictionHeld", "Hold", note)
+        Self::new("", regarding, "EvictionHeld", "Hold", note)
     }
 
     #[must_use]

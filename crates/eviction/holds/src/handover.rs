@@ -30,7 +30,7 @@ mod proactive;
 mod progress;
 pub mod reconcile;
 mod released;
-pub(crate) mod restart;
+mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;

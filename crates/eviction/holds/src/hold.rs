@@ -23,7 +23,7 @@ use crate::drain::{self, Drain, LocalHoldState};
 use crate::evictors;
 use crate::handover::awaited::Awaited;
 use crate::handover::{
-    Workload, deadlines, default_policy, detach, method, restart, scale, step, wait,
+    Workload, deadlines, default_policy, detach, method, scale, situation, step, wait,
 };
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, SKEW};
@@ -404,7 +404,7 @@ impl ProtectedEviction<'_> {
         // With the other methods, several held pods can depend on one new pod, so the controller decides which one it
         // replaces. Without a hold, no controller would release a detached pod.
         let replacement = if is_restart {
-            restart::served_by(self.workload, self.victim, self.now.wall)
+            situation::served_by(self.workload, self.victim, self.now.wall)
         } else if self.drain.effective_hold().is_none() {
             detach::superseded_by(self.workload, self.victim, self.now.wall)
         } else {

@@ -219,7 +219,7 @@ impl<'a> Awaited<'a> {
 
         match self {
             Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
-            Self::Rolling(replacement) => replacement.describe(workload.min_ready_seconds()),
+            Self::Rolling(replacement) => replacement.describe(workload),
             Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
             Self::Restart if deployment.strategy == Strategy::Recreate => {
                 format!(
@@ -246,7 +246,7 @@ impl<'a> Awaited<'a> {
                 };
                 format!(
                     "{}; this pod keeps serving until {floor} {pods} available (now {serving})",
-                    replacement.describe(workload.min_ready_seconds())
+                    replacement.describe(workload)
                 )
             }
             Self::Turn => {

@@ -60,7 +60,7 @@ pub(super) fn harm(cx: Context<'_>, hold: &HoldView, victim: &PodView) -> Option
         && let Some(why) = &preflight.quota_rejection
     {
         return Some(format!(
-            "a replacement would take the quota that other pods need; raise the quota by one pod: {why}"
+            "a quota has no room for a replacement; raise it by one pod: {why}"
         ));
     }
     churn::reason_to_skip(cx, hold, victim)

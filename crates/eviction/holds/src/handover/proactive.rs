@@ -21,7 +21,7 @@ use std::ops::ControlFlow;
 use jiff::{SignedDuration, Timestamp};
 
 use super::plan::{Context, Plan};
-use super::{Workload, default_policy, restart};
+use super::{Workload, default_policy, situation};
 use crate::action::{Action, Event};
 use crate::answer::format_time;
 use crate::drain::is_unrequested;
@@ -211,7 +211,7 @@ fn needs_handover(cx: Context<'_>, pod: &PodView) -> bool {
     }
 
     match cx.settings.mode {
-        Mode::Restart => restart::served_by(cx.workload, pod, cx.now).is_none(),
+        Mode::Restart => situation::served_by(cx.workload, pod, cx.now).is_none(),
         Mode::Scale => true,
         // If a replacement is on the held pod's node, no other node fits it. Its own replacement would be there too.
         Mode::Detach => !cx
@@ -316,9 +316,10 @@ fn withdraw(cx: Context<'_>, hold: &HoldView) -> Vec<Action> {
         );
         Event::for_hold(hold, "HandoverPutOff", "Withdraw", note)
     } else {
-        let node = &hold.spec.victim_node;
-        let note =
-            format!("Node {node} is no longer being removed: canceled the handover of pod {pod}");
+        let note = format!(
+            "Node {} is no longer being removed: canceled the handover of pod {pod}",
+            hold.spec.victim_node
+        );
         Event::for_hold(hold, "NodeStays", "Withdraw", note)
     };
     vec![Action::delete(hold), Action::Event(event)]

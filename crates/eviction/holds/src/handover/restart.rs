@@ -20,43 +20,17 @@ use jiff::Timestamp;
 use super::awaited::Awaited;
 use super::open_hold::{Method, OpenHold, Stage};
 use super::plan::{Context, Plan};
-use super::situation::{Replacement, Workload, most_advanced, replacement_state};
+use super::situation::{
+    Replacement, Workload, is_on_other_stable_node, most_advanced, replacement_state, served_by,
+};
 use super::{min_ready, outlook};
 use crate::action::{Action, Event};
 use crate::view::handover::{self, HandoverRecord};
 use crate::view::hold::{HoldSpec, HoldView, Outcome};
 use crate::view::{DeploymentView, PodView, Strategy};
 
-/// Returns a pod of the newest revision that is available on another node that is not being removed. After a scale-up, a
-/// pod of the held pod's own revision also counts.
-///
-/// The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
-/// reverted rollout as complete.
-pub(crate) fn served_by<'a>(
-    workload: &Workload<'a>,
-    victim: &PodView,
-    now: Timestamp,
-) -> Option<&'a PodView> {
-    // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
-    let added_by_scale_up = workload
-        .active_pods()
-        .filter(|pod| workload.deployment.replicas > 1 && pod.replica_set == victim.replica_set);
-
-    // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
-    workload
-        .newest_pods()
-        .chain(added_by_scale_up)
-        .filter(|pod| pod.is_available(workload.min_ready_seconds(), now))
-        .filter(|pod| is_on_other_stable_node(workload, pod, victim))
-        .min_by_key(|pod| &pod.name)
-}
-
-fn is_on_other_stable_node(workload: &Workload<'_>, pod: &PodView, victim: &PodView) -> bool {
-    workload.is_stable_node(pod.node.as_deref()) && pod.node != victim.node
-}
-
 /// Returns what the pod's hold is waiting for.
-pub(crate) fn awaited<'a>(
+pub(super) fn awaited<'a>(
     workload: &Workload<'a>,
     victim: &PodView,
     now: Timestamp,
@@ -167,9 +141,15 @@ impl<'a> Restart<'a> {
             !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none())
         });
         let is_newest = awaited(self.cx.workload, pod, self.cx.now).needs_restart();
+
+        // The evidence of a restart must come from the Deployment: its record, or its revision, which only increases. This
+        // controller may see an older Deployment than the one that wrote the hold.
+        let from_revision = hold.status.from_revision;
+        let was_restarted =
+            record.is_some() || (from_revision.is_some() && deployment.revision > from_revision);
         Attempt {
             record,
-            is_reverted: is_newest && was_reverted(deployment, hold, record),
+            is_reverted: is_newest && was_restarted,
         }
     }
 
@@ -216,22 +196,6 @@ impl<'a> Restart<'a> {
         steps.push(Action::Event(restart_event(hold, is_second_try)));
         steps
     }
-}
-
-/// Returns whether a restart was made or attempted, given that the held pod's revision is the newest again.
-///
-/// The evidence must come from the Deployment: its record, or its revision, which only increases. The hold's status
-/// alone is not enough, because this controller may see an older Deployment than the one that wrote the hold.
-fn was_reverted(
-    deployment: &DeploymentView,
-    hold: &HoldView,
-    record: Option<&HandoverRecord>,
-) -> bool {
-    record.is_some()
-        || hold
-            .status
-            .from_revision
-            .is_some_and(|from| deployment.revision > Some(from))
 }
 
 /// Returns the write that restarts the Deployment and records that.

@@ -305,6 +305,38 @@ impl<'a> Workload<'a> {
     }
 }
 
+/// Returns a pod of the newest revision that is available on another node that is not being removed. After a scale-up, a
+/// pod of the held pod's own revision also counts.
+///
+/// The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
+/// reverted rollout as complete.
+pub(crate) fn served_by<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Option<&'a PodView> {
+    // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
+    let added_by_scale_up = workload
+        .active_pods()
+        .filter(|pod| workload.deployment.replicas > 1 && pod.replica_set == victim.replica_set);
+
+    // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
+    workload
+        .newest_pods()
+        .chain(added_by_scale_up)
+        .filter(|pod| pod.is_available(workload.min_ready_seconds(), now))
+        .filter(|pod| is_on_other_stable_node(workload, pod, victim))
+        .min_by_key(|pod| &pod.name)
+}
+
+pub(super) fn is_on_other_stable_node(
+    workload: &Workload<'_>,
+    pod: &PodView,
+    victim: &PodView,
+) -> bool {
+    workload.is_stable_node(pod.node.as_deref()) && pod.node != victim.node
+}
+
 /// Returns the candidate that is closest to being available, refined with any known blocker. `set` creates the candidates.
 pub(super) fn most_advanced<'a>(
     workload: &Workload<'a>,
@@ -409,7 +441,7 @@ impl<'a> Replacement<'a> {
     }
 
     /// Describes the replacement pod's state. The text follows `holding <pod>: ` in a denial.
-    pub fn describe(&self, min_ready_seconds: i32) -> String {
+    pub fn describe(&self, workload: &Workload<'_>) -> String {
         match self {
             Self::NotCreated => "the replacement pod has not been created yet".to_owned(),
             Self::AfterTermination => {
@@ -436,10 +468,15 @@ impl<'a> Replacement<'a> {
             }
             Self::NotReady(pod) if pod.problem.is_some() => describe_pod(pod, "is not ready"),
             Self::NotReady(pod) | Self::AvailableAt(pod, _) => {
-                let wait = if min_ready_seconds > 0 {
-                    format!(" (minReadySeconds: {min_ready_seconds})")
-                } else {
-                    String::new()
+                let wait = match (
+                    workload.deployment.min_ready_seconds,
+                    workload.min_ready_seconds(),
+                ) {
+                    (..=0, _) => String::new(),
+                    (own, limit) if limit < own => {
+                        format!(" (minReadySeconds: {own}, limited to {limit})")
+                    }
+                    (own, _) => format!(" (minReadySeconds: {own})"),
                 };
                 describe_pod(pod, &format!("is not available yet{wait}"))
             }

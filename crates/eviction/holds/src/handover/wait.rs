@@ -19,7 +19,7 @@ use crate::policy::{Mode, OnBlocked, Settings, Unsupported};
 use crate::time::{COMPONENT_WAIT, STALL_WAIT, later};
 use crate::view::PodView;
 pub use crate::view::hold::WaitReason;
-use crate::view::hold::{HoldView, HoldWait};
+use crate::view::hold::{HoldStatus, HoldView, HoldWait};
 
 /// What is known about a hold. The default is no evidence, which ends the hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,6 +59,10 @@ impl Evidence {
         self.is_unschedulable && self.is_excluded_by_own_pods
     }
 
+    fn can_start(&self) -> bool {
+        !self.is_unschedulable || self.expects_capacity || self.has_autoscaler
+    }
+
     /// Returns whether the hold delays the return of a node that another pod is waiting for.
     fn harms_neighbor(&self) -> bool {
         self.is_neighbor_stranded && !self.has_autoscaler && !self.has_node_deadline
@@ -86,9 +90,8 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     if !evidence.is_last_pod || evidence.is_rejected {
         return None;
     }
-    let can_start =
-        !evidence.is_unschedulable || evidence.expects_capacity || evidence.has_autoscaler;
-    let is_kept = !evidence.must_progress && can_start && !evidence.harms_neighbor();
+
+    let is_kept = !evidence.must_progress && evidence.can_start() && !evidence.harms_neighbor();
     (is_kept || evidence.is_replica_set_frozen).then_some(WaitReason::LastPod)
 }
 
@@ -235,7 +238,7 @@ pub(super) fn decide(
             .wait
             .map_or(WaitReason::Progress, |it| it.reason),
         None => {
-            let stall = || open.status.ending_message(describe_stall(evidence));
+            let stall = || describe_stall(evidence, &open.status);
             return Wait::Release(rejection.unwrap_or_else(stall));
         }
     };
@@ -301,17 +304,20 @@ fn is_released(input: &Input<'_>, plan: &Plan, pod: &PodView) -> bool {
     })
 }
 
-/// Explains why a hold has no reason. What the hold was waiting for follows this text.
-fn describe_stall(evidence: Evidence) -> &'static str {
-    if evidence.blocks_itself() {
-        "the handover made no progress, because the workload's own pod anti-affinity excludes every node; to wait anyway, set onBlocked: Wait"
+/// Explains why a hold has no reason, and which setting would have kept it.
+fn describe_stall(evidence: Evidence, status: &HoldStatus) -> String {
+    let why = if evidence.blocks_itself() {
+        "the workload's own pod anti-affinity excludes every node"
     } else if !evidence.is_last_pod {
-        "the handover made no progress, and other pods are available"
-    } else if evidence.must_progress {
-        "the handover made no progress, and the default policy does not wait for that; to wait anyway, annotate the Deployment with belay.dev/handover: Auto"
-    } else if !evidence.harms_neighbor() {
-        "the handover made no progress, and the replacement pod is not expected to be scheduled; to wait anyway, set onBlocked: Wait"
+        "other pods are available"
+    } else if !evidence.can_start() {
+        "the replacement pod is not expected to be scheduled"
+    } else if evidence.harms_neighbor() {
+        "a pod that was evicted in a current drain is unschedulable"
     } else {
-        "the handover made no progress, and a pod that was evicted in a current drain is unschedulable"
-    }
+        let stall = status.ending_message("the handover made no progress under the default policy");
+        return format!("{stall}; to wait anyway, set the annotation belay.dev/handover: Auto");
+    };
+    let stall = status.ending_message(&format!("the handover made no progress, and {why}"));
+    format!("{stall}; to wait anyway, set onBlocked: Wait in a HandoverPolicy")
 }

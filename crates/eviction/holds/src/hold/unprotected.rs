@@ -84,8 +84,8 @@ pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timest
     };
 
     let name = &pod.name;
-    let node = pod.node.as_deref().unwrap_or_default();
-    let note = format!("Pod {name} left node {node} without its handover, because {cause}");
+    let node_name = pod.node.as_deref().unwrap_or_default();
+    let note = format!("Pod {name} left node {node_name} without its handover, because {cause}");
     let event = workload.event("EvictedWithoutHandover", "Evict", note);
     Verdict::Unprotected {
         outcome,

@@ -131,15 +131,10 @@ impl ScaleReconciler<'_> {
             Some(record) => self.continue_surge(record, plan),
         };
 
-        let updated_holds: BTreeSet<&str> = surge_actions
-            .iter()
-            .filter_map(|action| match action {
-                Action::UpdateHold { hold, .. } => Some(hold.uid.as_str()),
-                _ => None,
-            })
-            .collect();
+        let mut surge = Plan::default();
+        surge.add(surge_actions);
         for open in &self.victims.open {
-            if !updated_holds.contains(open.hold.uid.as_str()) {
+            if !surge.writes_hold(open.hold) {
                 plan.add(self.wait(open.clone()));
             }
         }
@@ -147,7 +142,7 @@ impl ScaleReconciler<'_> {
             min_ready::wake_when_available(self.cx.workload, plan, self.cx.now);
         }
 
-        plan.add(surge_actions);
+        plan.sequences.append(&mut surge.sequences);
     }
 
     /// Ends surges on objects that no longer control the replica count. The holds are cleared first, so that they can

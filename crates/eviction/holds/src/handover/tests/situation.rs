@@ -2,14 +2,14 @@
 
 use crate::handover::awaited::Awaited;
 use crate::handover::restart;
-use crate::handover::situation::Replacement;
+use crate::handover::situation::{Replacement, served_by};
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, pod, replica_set};
 use crate::view::{PodPhase, PodView, Strategy};
 use belay_testing::after;
 
 fn describe_situation(scene: &Scene) -> String {
     let workload = scene.workload();
-    if let Some(pod) = restart::served_by(&workload, &scene.pods[0], scene.now) {
+    if let Some(pod) = served_by(&workload, &scene.pods[0], scene.now) {
         return format!("Served by {}", pod.name);
     }
     match restart::awaited(&workload, &scene.pods[0], scene.now) {
