@@ -90,14 +90,20 @@ fn extra_pod_does_not_take_the_quota_of_a_missing_member() {
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
         start_two_members(ns).await?;
-        ns.kubectl(["create", "quota", "pods", "--hard=pods=3"])
-            .ok()
-            .await?;
 
         // The first member returns without a node, so the second one is not created.
         ns.cordon(&node).await?;
         seen(ns, &web, Expected::Held).await?;
         ns.kubectl(["delete", "pods", "db-0", "db-1"]).ok().await?;
+        ns.eventually("the first member is recreated", SOON, async || {
+            ns.get("pod", "db-0").await
+        })
+        .await?;
+
+        // The quota controller can miss a pod that is created while others are deleted, until its next resync.
+        ns.kubectl(["create", "quota", "pods", "--hard=pods=3"])
+            .ok()
+            .await?;
         ns.eventually("only the first member has returned", SOON, async || {
             let used = ns.get("resourcequota", "pods").await?["status"]["used"]["pods"].take();
             let members = ns.get("statefulset", "db").await?["status"]["replicas"].take();
