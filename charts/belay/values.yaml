@@ -116,12 +116,12 @@ evictionHold:
     # Autoscaler.
     abandonAfter: 6m
   defaultPolicy:
-    # Keep the last available pod of every Deployment during a drain, without a change to its manifest. The namespace
-    # label `belay.dev/protect=true` does that for one namespace, even if this is false.
+    # During a drain, keep every Deployment's last available pod and every StatefulSet's majority, and let running jobs
+    # finish. The namespace label `belay.dev/protect=true` does that for one namespace, even if this is false.
     enabled: false
     # Limit `enabled` to these namespaces. If empty, it applies to all namespaces that are not excluded.
     namespaces: []
-    # Label selectors of the Deployments, or their pod templates, that the default policy skips, as `[{matchLabels: {app: bot}}]`.
+    # Label selectors of the workloads, or their pod templates, that the default policy skips, as `[{matchLabels: {app: bot}}]`.
     exclude: []
     # Handover method: `Auto`, `Detach`, `Restart` or `Scale`. This and the following values are those of a
     # HandoverPolicy's `spec`, and also apply to workloads that opt in with an annotation. See docs/reference/crds.md.
@@ -144,6 +144,9 @@ evictionHold:
     # Field managers whose cordon shows a client that does not retry, so that its evictions are not held. The default is
     # that of Ansible's k8s_drain, which other Python clients share.
     nonRetryingManagers: [OpenAPI-Generator]
+    # How long a node's running jobs can delay its drain, such as `10m`. `0s` disables that rule. If null, 4 minutes, or
+    # 1 hour for a Job or a workflow under Karpenter.
+    jobWait: null
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
 # message are unset by default. All other values shown are the defaults.

@@ -4,8 +4,8 @@ mod subject;
 
 use std::path::PathBuf;
 
-use belay_explain::Explainer;
-use belay_holds::view::WorkloadKind;
+use belay_explain::{Explainer, workload};
+
 use belay_input::Ignore;
 use clap::{Args, ValueHint};
 
@@ -23,14 +23,13 @@ pub(super) const HELP: &str = "Types:
   node (nodes, no)
       The node's rank in the order in which nodes should be emptied, and the pods
       that the next scale-down of each workload on it would remove.
-  workload (deployment, deployments, deploy)
-      The policy that protects a Deployment, the result of evicting each of its
-      pods in a drain now, and its holds and surge.
+  workload, or one of deployment, rollout, statefulset, cronjob and job
+      What protects the workload, the result of evicting each of its pods in a
+      drain now, and its holds and surge.
   workloads, without a name
-      One line for each Deployment, Rollout and StatefulSet: whether it is
-      protected, why not, and its last hold. With --config, this is a preview.
-  rollout (rollouts, ro)
-      The same as workload, for a Rollout of Argo Rollouts.
+      One line for each Deployment, Argo Rollout, StatefulSet, CronJob and running
+      Job: whether it is protected, why not, and its last hold. With --config,
+      this is a preview.
 
 Examples:
   belay explain workloads -A
@@ -94,21 +93,17 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     };
     let name = object.name;
 
-    match args.subject.kind {
+    match object.kind {
         Kind::Pod => args.output.print(&explainer.pod(namespace, name).await?),
         Kind::Node => args.output.print(&explainer.node(name).await?),
-        Kind::Workload => {
-            let report = explainer
-                .workload(WorkloadKind::Deployment, namespace, name)
-                .await?;
-            args.output.print(&report)
-        }
-        Kind::Rollout => {
-            let report = explainer
-                .workload(WorkloadKind::Rollout, namespace, name)
-                .await?;
-            args.output.print(&report)
-        }
+        Kind::AnyWorkload => args.output.print(
+            &explainer
+                .workload(&workload::Kind::ALL, namespace, name)
+                .await?,
+        ),
+        Kind::Workload(kind) => args
+            .output
+            .print(&explainer.workload(&[kind], namespace, name).await?),
     }
 }
 

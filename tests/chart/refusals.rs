@@ -729,6 +729,10 @@ fn conflicting_busy_rules_are_rejected() {
             ],
         ),
         (
+            json!({ "evictionHold": { "defaultPolicy": { "jobWait": "121h" } } }),
+            &["jobWait is 121h", "at most 120h"],
+        ),
+        (
             rule(&json!({ "maxBusy": "120h1s" })),
             &["rule plain has maxBusy 120h1s", "at most 120h"],
         ),

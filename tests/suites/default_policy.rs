@@ -13,3 +13,4 @@ mod replicas;
 mod scale_down;
 mod selection;
 mod stalls;
+pub(crate) mod unreplicated;

@@ -13,6 +13,7 @@ mod deadlines;
 mod drift;
 mod empty;
 mod give_way;
+mod jobs;
 mod last_pod;
 mod launches;
 mod leases;

@@ -45,6 +45,9 @@ evictionHold:
     {{- if ne (toJson $hold.defaultPolicy.nonRetryingManagers) (toJson (list "OpenAPI-Generator")) }}
     nonRetryingManagers: {{ toJson ($hold.defaultPolicy.nonRetryingManagers | default list) }}
     {{- end }}
+    {{- with $hold.defaultPolicy.jobWait }}
+    jobWait: {{ . }}
+    {{- end }}
     {{- with $hold.defaultPolicy.exclude }}
     exclude: {{ toJson . }}
     {{- end }}

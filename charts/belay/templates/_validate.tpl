@@ -3,6 +3,11 @@ Rejects values that pass the schema but conflict with each other or would harm t
 value and the fix. config.yaml calls this template in every render.
 */}}
 {{- define "belay.validate" -}}
+{{- with .Values.evictionHold.defaultPolicy.jobWait -}}
+{{- if gt (include "belay.seconds" . | int) 432000 -}}
+{{- fail (printf "evictionHold.defaultPolicy.jobWait is %s, but it must be at most 120h" .) -}}
+{{- end -}}
+{{- end -}}
 {{- $never := list .Release.Namespace "kube-system" -}}
 {{- $hold := .Values.evictionHold -}}
 

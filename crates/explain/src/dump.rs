@@ -95,7 +95,9 @@ impl Dump {
 
         let busy_rules = BusyRules::compile(&self.config)?;
         anyhow::ensure!(
-            busy_rules.selecting(&object.metadata, &settings).is_none(),
+            busy_rules
+                .selecting(namespace, &object.metadata.labels, &settings)
+                .is_none(),
             "a busy rule selects the pod {namespace}/{name}, and --from omits the fields that rules read; run the \
              command against the cluster"
         );
@@ -154,6 +156,8 @@ impl Dump {
         Ok(ObservedWorkloads {
             quota_rejections,
             stateful_sets: stateful_sets.collect(),
+            cron_jobs: Vec::new(),
+            busy_rules: BusyRules::compile(&self.config)?,
             pod_targets: self.pod_targets()?,
             holds: Vec::new(),
             pods: pods.iter().map(PodSubset::from).collect(),

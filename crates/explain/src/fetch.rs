@@ -12,7 +12,7 @@ use belay_cache::live::pods::{LiveFacts, LiveReader};
 use belay_cache::project::autoscaler::scaled_object_kind;
 use belay_cache::settings::Settings;
 use belay_cache::subset::{
-    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    AutoscalerSubset, CronJobSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
     ReplicationControllerSubset,
 };
 use belay_cache::{populate, project};
@@ -116,7 +116,7 @@ pub(super) async fn workloads(
     config: &Config,
     belay_namespace: &str,
     selection: Selection<'_>,
-) -> ObservedWorkloads {
+) -> anyhow::Result<ObservedWorkloads> {
     let mut fetcher = Fetcher::new(client, selection.namespace.unwrap_or(ALL_NAMESPACES));
     let controller = WorkloadKey::for_controller(config, belay_namespace);
     let index = Index::new(Vec::new()).with_controller(controller.clone());
@@ -124,6 +124,7 @@ pub(super) async fn workloads(
     let (pods, holds) = fetcher.load_index(&index, true).await;
     let hidden_by = fetcher.unread.first().cloned();
     fetcher.load_controller(&index, controller).await;
+    let cron_jobs = fetcher.load_cron_jobs(&index).await;
     let budgets = fetcher.load_budgets(&index).await;
     let quota_rejections = fetcher
         .quota_rejections(&index, selection)
@@ -138,8 +139,10 @@ pub(super) async fn workloads(
         .settings(config, belay_namespace, Some(&health))
         .await;
 
-    ObservedWorkloads {
+    Ok(ObservedWorkloads {
         settings,
+        cron_jobs,
+        busy_rules: BusyRules::compile(config)?,
         index,
         pods,
         budgets,
@@ -151,7 +154,7 @@ pub(super) async fn workloads(
         warnings: fetcher.warnings,
         hidden_by,
         unread: fetcher.unread,
-    }
+    })
 }
 
 /// Reads a pod and its related objects.
@@ -175,7 +178,7 @@ pub(super) async fn pod(
 
     let busy = BusyRules::compile(config)?;
     let settings = fetcher.settings(config, belay_namespace, None).await;
-    let rule_index = busy.selecting(&object.metadata, &settings);
+    let rule_index = busy.selecting(namespace, &object.metadata.labels, &settings);
 
     let controller = WorkloadKey::for_controller(config, belay_namespace);
     let index = Index::new(busy.rules).with_controller(controller.clone());
@@ -480,6 +483,17 @@ impl<'a> Fetcher<'a> {
             self.unread.push(format!("{}s: {problem}", kind.name()));
             Vec::new()
         })
+    }
+
+    /// Lists the CronJobs, each with the pod that it would create, and adds those pods to `index`.
+    async fn load_cron_jobs(&mut self, index: &Index) -> Vec<(ObjectRef, PodSubset)> {
+        let mut loaded = Vec::new();
+        for job in self.list::<CronJobSubset>("CronJobs").await {
+            let pod = job.next_pod(Clock::wall());
+            IndexSink(index.clone()).apply(project::pod(&pod, false));
+            loaded.push((project::object_ref(&job.metadata), pod));
+        }
+        loaded
     }
 
     async fn load_budgets(&mut self, index: &Index) -> Vec<PodDisruptionBudget> {

@@ -16,6 +16,8 @@ mod recreation;
 #[cfg(test)]
 mod tests;
 mod unread;
+mod unreplicated;
+mod verdict;
 pub mod workload;
 pub mod workloads;
 
@@ -24,7 +26,6 @@ use std::path::Path;
 use anyhow::Context as _;
 use belay_client::clock::Clock;
 use belay_config::Config;
-use belay_holds::view::WorkloadKind;
 use belay_input::Cluster;
 use belay_objects::FitQuery;
 use belay_scheduler::fit::FitReport;
@@ -144,28 +145,36 @@ impl Explainer {
             .with_context(|| format!("node {name} {}", self.absence()))
     }
 
-    /// Explains a Deployment or Rollout. Fails if it is not found or cannot be read.
+    /// Explains the workload of the first of these kinds that has this name. Fails if none is found or can be read.
     pub async fn workload(
         &self,
-        kind: WorkloadKind,
+        kinds: &[workload::Kind],
         namespace: &str,
         name: &str,
     ) -> anyhow::Result<workload::Report> {
-        let qualified = kind.qualified(name);
         let selection = Selection {
             namespace: Some(namespace),
-            name: Some(&qualified),
+            name: Some(name),
         };
         let observed = self.observe(selection).await?;
 
-        let report = workload::explain(&observed, namespace, &qualified, self.now());
-        report.with_context(|| match &observed.hidden_by {
-            Some(problem) => format!(
-                "cannot read the {} {namespace}/{name}: {problem}",
-                kind.as_str()
-            ),
-            None => format!("{} {namespace}/{name} {}", kind.as_str(), self.absence()),
-        })
+        let explain = |kind: &workload::Kind| {
+            workload::explain(&observed, *kind, namespace, name, self.now())
+        };
+        let noun = match kinds {
+            [kind] => kind.as_str(),
+            _ => "workload",
+        };
+        kinds
+            .iter()
+            .find_map(explain)
+            .with_context(|| match &observed.hidden_by {
+                Some(problem) => format!("cannot read the {noun} {namespace}/{name}: {problem}"),
+                None if kinds == [workload::Kind::Job] => {
+                    format!("Job {namespace}/{name} has no running pod")
+                }
+                None => format!("{noun} {namespace}/{name} {}", self.absence()),
+            })
     }
 
     /// Lists the workloads of a namespace, or of all. Fails if they cannot be read.
@@ -199,7 +208,7 @@ impl Explainer {
                 config,
                 belay_namespace,
                 ..
-            } => Ok(Box::pin(fetch::workloads(client, config, belay_namespace, selection)).await),
+            } => Box::pin(fetch::workloads(client, config, belay_namespace, selection)).await,
             Source::Dump(dump) => dump.workloads(selection),
         }
     }

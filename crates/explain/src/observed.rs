@@ -15,11 +15,12 @@ use belay_cost_ranking::Options;
 use belay_cost_ranking::cluster::Cluster;
 use belay_holds::removers::{PodBudget, controller_lookup_group};
 use belay_holds::view::hold::HoldView;
-use belay_holds::view::{GroupKind, ObjectRef};
+use belay_holds::view::{GroupKind, ObjectRef, WorkloadKind};
 use belay_objects::{Meta, Pod, PodTargets, ResourceQuota};
 use belay_scheduler::{Builder, NotRecreated, Recreation, recreation_of};
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
 
 use super::health::Health;
 
@@ -79,7 +80,7 @@ impl ObservedPod {
 pub(super) struct Selection<'a> {
     /// `None` selects all namespaces.
     pub(super) namespace: Option<&'a str>,
-    /// A qualified name. `None` selects all workloads.
+    /// `None` selects all workloads.
     pub(super) name: Option<&'a str>,
 }
 
@@ -92,7 +93,10 @@ impl Selection<'_> {
     pub(super) fn keys(self, index: &Index) -> Vec<WorkloadKey> {
         let mut keys = index.workload_keys();
         keys.retain(|key| {
-            self.has_namespace(&key.namespace) && self.name.is_none_or(|name| name == &*key.name)
+            self.has_namespace(&key.namespace)
+                && self.name.is_none_or(|name| {
+                    *name == *key.name || WorkloadKind::Rollout.qualified(name) == *key.name
+                })
         });
         keys
     }
@@ -106,6 +110,9 @@ pub(super) struct ObservedWorkloads {
     pub(super) pods: Vec<PodSubset>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
     pub(super) stateful_sets: Vec<ObjectRef>,
+    /// Each CronJob, with the pod that it would create. That pod is also in the index.
+    pub(super) cron_jobs: Vec<(ObjectRef, PodSubset)>,
+    pub(super) busy_rules: BusyRules,
     pub(super) pod_targets: PodTargets,
     pub(super) holds: Vec<HoldView>,
     /// Why a ResourceQuota would reject the replacement pod of a selected workload.
@@ -117,6 +124,16 @@ pub(super) struct ObservedWorkloads {
     pub(super) hidden_by: Option<String>,
     /// Objects that could not be read, with the reason.
     pub(super) unread: Vec<String>,
+}
+
+impl ObservedWorkloads {
+    /// Returns the configured rule that governs a pod.
+    pub(super) fn rule_of(&self, pod: &PodSubset) -> Option<&Rule> {
+        let index = self
+            .busy_rules
+            .selecting(&pod.namespace()?, pod.labels(), &self.settings)?;
+        self.busy_rules.rules.get(index)
+    }
 }
 
 /// The cluster state that a node's explanation needs.
@@ -148,13 +165,18 @@ impl BusyRules {
     }
 
     /// Returns the index of the rule that governs the pod.
-    pub(super) fn selecting(&self, pod: &Meta, settings: &Settings) -> Option<usize> {
-        if settings.rules.excludes(&pod.namespace) {
+    pub(super) fn selecting(
+        &self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+        settings: &Settings,
+    ) -> Option<usize> {
+        if settings.rules.excludes(namespace) {
             return None;
         }
         self.selectors
             .iter()
-            .position(|selector| selector.matches(&pod.namespace, &pod.labels))
+            .position(|selector| selector.matches(namespace, labels))
     }
 
     /// Returns the pods that get no deletion cost from ranking.

@@ -6,8 +6,10 @@ use std::fmt;
 
 use belay_busy_rules::reconcile::{Input, NodeDrain, reconcile};
 use belay_busy_rules::{
-    OwnerLookup, Rule, StateInputs, StateReason, evaluate_state, eviction as busy_eviction, hints,
+    OwnerLookup, Rule, StateInputs, StateReason, describe_state, evaluate_state,
+    eviction as busy_eviction, hints,
 };
+use belay_cache::index::PodKey;
 use belay_cache::live::busy_rule::facts;
 use belay_cache::project;
 use belay_holds::action::Action;
@@ -21,7 +23,7 @@ use belay_holds::removers::{
     LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, budget_denial, must_stay,
     predictions,
 };
-use belay_holds::view::hold::HoldView;
+use belay_holds::view::hold::{HoldView, Outcome};
 use belay_kube_rules::eviction::{PodState, Readiness};
 use belay_objects::{Meta, Volume};
 use belay_scheduler::fit::FitReport;
@@ -36,7 +38,7 @@ use super::node::blocking_reason;
 use super::observed::ObservedPod;
 use super::recreation::Recreation;
 use super::unread::write_unread;
-use belay_forecast_input::eviction;
+use belay_forecast_input::eviction::{self, BusyRule};
 
 /// The explanation of a pod.
 #[serde_with::skip_serializing_none]
@@ -81,7 +83,7 @@ pub struct Report {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct StateReport {
-    /// Name of the busy rule.
+    /// Name of the busy rule, or `defaultPolicy`, whose rules apply only in a drain.
     rule: String,
     /// The busy state, such as `Busy`, `Starting` or `Idle`.
     state: &'static str,
@@ -133,6 +135,9 @@ pub(super) struct HoldReport {
     name: String,
     reason: &'static str,
     phase: &'static str,
+    /// How the hold ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<&'static str>,
     /// The method of a handover.
     #[serde(skip_serializing_if = "Option::is_none")]
     method: Option<&'static str>,
@@ -152,7 +157,9 @@ pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
     let eviction = EvictionReport::new(&outcome.answer, &pod.health, budget_denial(&facts));
     facts.held = eviction.held;
     facts.is_handed_over = eviction.held && !outcome.is_decided_by_rule;
-    facts.is_held_only_in_drain = facts.is_handed_over && lacks_removal_signal(pod, now);
+    facts.is_held_only_in_drain = eviction.held
+        && (facts.is_handed_over || pod.governed.is_none())
+        && lacks_removal_signal(pod, now);
 
     Report {
         namespace: object.metadata.namespace.clone(),
@@ -186,7 +193,12 @@ fn lacks_removal_signal(pod: &ObservedPod, now: Timestamp) -> bool {
                     now,
                 )
             });
+    let key = PodKey::new(&meta.namespace, &meta.name);
     exemption == Some(Allowed::NoRemovalSignal)
+        || pod
+            .index
+            .governed_pod_without_signal(&key, default, now)
+            .is_some()
 }
 
 fn warnings(pod: &ObservedPod) -> Vec<String> {
@@ -253,22 +265,42 @@ impl Report {
 }
 
 fn state(pod: &ObservedPod, now: Timestamp) -> Option<StateReport> {
-    let (rule, inputs) = pod.rule_inputs()?;
-    let verdict = evaluate_state(rule, &inputs, now);
+    if let Some((rule, inputs)) = pod.rule_inputs() {
+        return Some(state_report(pod, rule, &inputs, now));
+    }
+
+    let Meta {
+        namespace, name, ..
+    } = &pod.object.metadata;
+    let scope = pod.settings.default_scope(namespace, true, now);
+    pod.index
+        .busy(&PodKey::new(namespace, name), scope, |facts| {
+            let governed = facts.governed?;
+            Some(state_report(pod, governed.rule, &governed.inputs, now))
+        })
+}
+
+fn state_report(
+    pod: &ObservedPod,
+    rule: &Rule,
+    inputs: &StateInputs<'_>,
+    now: Timestamp,
+) -> StateReport {
+    let verdict = evaluate_state(rule, inputs, now);
 
     let expression = match &verdict.reason {
         StateReason::Expression(index) | StateReason::Failed(index, _) => rule.states.get(*index),
         _ => None,
     };
 
-    Some(StateReport {
+    StateReport {
         rule: rule.spec.name.clone(),
         state: verdict.state.as_str(),
-        because: state_reason(pod, rule, &inputs, &verdict.reason),
+        because: state_reason(pod, rule, inputs, &verdict),
         expression: expression.map(|(_, expression)| expression.text().to_owned()),
-        owner: owner_description(rule, &inputs),
+        owner: owner_description(rule, inputs),
         linked_pods: inputs.linked.len(),
-    })
+    }
 }
 
 /// Describes to the user why the pod has its busy state.
@@ -276,9 +308,16 @@ fn state_reason(
     pod: &ObservedPod,
     rule: &Rule,
     inputs: &StateInputs<'_>,
-    reason: &StateReason,
+    verdict: &belay_busy_rules::Verdict,
 ) -> String {
-    match reason {
+    match &verdict.reason {
+        StateReason::Exempt(_)
+        | StateReason::JobRunning
+        | StateReason::MajorityRemains
+        | StateReason::MajorityKept => describe_state(rule, inputs.pod, verdict),
+        StateReason::MemberOverdue(_) if rule.is_default => {
+            describe_state(rule, inputs.pod, verdict)
+        }
         StateReason::PodFinished => "the pod has terminated".to_owned(),
         StateReason::Expression(index) => match rule.spec.messages.get(index) {
             Some(message) => format!("states[{index}] is true: {message}"),
@@ -413,7 +452,8 @@ fn predict_eviction(pod: &ObservedPod, now: Timestamp) -> EvictionOutcome {
         name,
         "",
         &pod.settings,
-        busy.as_ref(),
+        busy.as_ref()
+            .map_or(BusyRule::Default, BusyRule::Configured),
         Some(&pod.index),
         now,
     )
@@ -491,6 +531,7 @@ impl HoldReport {
             name: hold.name.clone(),
             reason: hold.spec.reason.as_str(),
             phase: hold.status.phase.as_str(),
+            outcome: hold.status.outcome.map(Outcome::as_str),
             method: hold.status.method.map(belay_holds::policy::Mode::as_str),
             evictor: hold.spec.evictor.clone(),
             requested_at: hold.spec.requested_at.to_string(),
@@ -502,6 +543,15 @@ impl HoldReport {
 
 impl fmt::Display for HoldReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "EvictionHold {}: ", self.name)?;
+        if let Some(outcome) = self.outcome {
+            return write!(
+                f,
+                "{outcome}, requested at {}: {}",
+                self.requested_at, self.message
+            );
+        }
+
         let requester = if self.evictor.is_empty() {
             "no client yet"
         } else {
@@ -509,8 +559,8 @@ impl fmt::Display for HoldReport {
         };
         write!(
             f,
-            "EvictionHold {}: {} {}, eviction requested by {requester}, deadline {}: {}",
-            self.name, self.reason, self.phase, self.deadline, self.message
+            "{} {}, eviction requested by {requester}, deadline {}: {}",
+            self.reason, self.phase, self.deadline, self.message
         )
     }
 }

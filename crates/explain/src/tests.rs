@@ -5,6 +5,7 @@ mod dumps;
 mod nodes;
 mod outages;
 mod recreation;
+mod unreplicated;
 mod workloads;
 
 use std::collections::BTreeMap;

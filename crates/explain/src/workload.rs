@@ -1,4 +1,4 @@
-//! Explains a Deployment or Rollout: the policy that protects it, and the result of evicting each of its pods.
+//! Explains a workload: the policy that protects it, and the result of evicting each of its pods.
 
 use std::collections::HashSet;
 
@@ -6,16 +6,15 @@ use belay_cache::index::{Policy, SelectedWorkload, WorkloadKey};
 use belay_cache::project;
 use belay_cache::subset::PodSubset;
 use belay_holds::handover::Workload;
-use belay_holds::policy::{
-    HANDOVER_ANNOTATION, PolicyView, Protection, Source, annotation_error, is_opted_out,
-};
+use belay_holds::policy::{PolicyView, Protection, Source, annotation_error};
 use belay_holds::policy_status::{Condition, conditions, evidence};
 use belay_holds::pre_stop;
 use belay_holds::removers::{PodFacts, budget_denial};
 use belay_holds::view::hold::HoldView;
-use belay_holds::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
+use belay_holds::view::{AutoscalerView, Strategy, WorkloadKind};
 use belay_terminal::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
+use kube::ResourceExt as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -23,19 +22,22 @@ use super::labels::misplaced_ignore_label;
 use super::observed::ObservedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_warnings};
 use super::unread::write_unread;
-use belay_forecast_input::eviction;
+use super::unreplicated;
+use belay_forecast_input::eviction::{self, BusyRule};
 
-/// The explanation of a Deployment or Rollout.
+/// The explanation of a workload.
 #[serde_with::skip_serializing_none]
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
     kind: &'static str,
     namespace: String,
     name: String,
+    /// For a StatefulSet, a Job or a CronJob, the number of its pods that have not finished.
     replicas: i32,
-    strategy: &'static str,
-    /// Omitted if the workload is not opted in.
+    /// Only for a Deployment or a Rollout.
+    strategy: Option<&'static str>,
+    /// The policy of a Deployment or a Rollout. Omitted if it is not opted in.
     protection: Option<ProtectionReport>,
     /// The error in the workload's handover annotation.
     mistake: Option<String>,
@@ -95,8 +97,114 @@ struct PodReport {
     eviction: EvictionReport,
 }
 
+/// The kinds that [`super::workloads`] lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Deployment,
+    Rollout,
+    StatefulSet,
+    CronJob,
+    Job,
+}
+
+impl Kind {
+    pub const ALL: [Self; 5] = [
+        Self::Deployment,
+        Self::Rollout,
+        Self::StatefulSet,
+        Self::CronJob,
+        Self::Job,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Deployment => "Deployment",
+            Self::Rollout => "Rollout",
+            Self::StatefulSet => "StatefulSet",
+            Self::CronJob => "CronJob",
+            Self::Job => "Job",
+        }
+    }
+}
+
 /// Explains a workload. Returns `None` if the workload does not exist, or could not be read.
 pub(super) fn explain(
+    observed: &ObservedWorkloads,
+    kind: Kind,
+    namespace: &str,
+    name: &str,
+    now: Timestamp,
+) -> Option<Report> {
+    match kind {
+        Kind::Deployment => explain_deployment(observed, namespace, name, now),
+        Kind::Rollout => explain_deployment(
+            observed,
+            namespace,
+            &WorkloadKind::Rollout.qualified(name),
+            now,
+        ),
+        Kind::StatefulSet | Kind::CronJob | Kind::Job => {
+            explain_unreplicated(observed, kind, namespace, name, now)
+        }
+    }
+}
+
+/// Explains a StatefulSet, a Job or a CronJob. The Job of a CronJob is explained together with its other Jobs.
+fn explain_unreplicated(
+    observed: &ObservedWorkloads,
+    kind: Kind,
+    namespace: &str,
+    name: &str,
+    now: Timestamp,
+) -> Option<Report> {
+    let id = unreplicated::listed_as(unreplicated::id(namespace, name, kind.as_str()));
+    let pods = unreplicated::find(observed).remove(&id)?;
+    let verdict = unreplicated::verdict(observed, &id, &pods, now);
+
+    let mut pod_reports: Vec<PodReport> = pods
+        .current
+        .iter()
+        .map(|pod| {
+            let name = pod.name_any();
+            PodReport {
+                node: project::node_name(pod).map(str::to_owned),
+                doomed: None,
+                eviction: eviction(observed, namespace, &name, now),
+                name,
+            }
+        })
+        .collect();
+    pod_reports.sort_by(|one, other| one.name.cmp(&other.name));
+
+    let holds = observed
+        .holds
+        .iter()
+        .filter(|hold| unreplicated::workload_of(hold) == id);
+    let outages = observed
+        .health
+        .outages()
+        .map(|outage| outage.message.clone());
+    Some(Report {
+        kind: kind.as_str(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+        replicas: pod_reports.len().try_into().unwrap_or(i32::MAX),
+        conditions: vec![ConditionReport {
+            r#type: "Protected",
+            status: if verdict.protected { "True" } else { "False" },
+            reason: verdict.reason,
+            message: verdict.message,
+        }],
+        pods: pod_reports,
+        holds: holds.map(HoldReport::from_hold).collect(),
+        warnings: outages.chain(observed.warnings.iter().cloned()).collect(),
+        unread: observed.unread.clone(),
+        ..Report::default()
+    })
+}
+
+/// Explains a Deployment, or a Rollout with this qualified name.
+fn explain_deployment(
     observed: &ObservedWorkloads,
     namespace: &str,
     name: &str,
@@ -259,10 +367,10 @@ fn report_without_pods(
         namespace: deployment.namespace.clone(),
         name: deployment.name.clone(),
         replicas: deployment.replicas,
-        strategy: match deployment.strategy {
+        strategy: Some(match deployment.strategy {
             Strategy::Recreate => "Recreate",
             Strategy::RollingUpdate { .. } => "RollingUpdate",
-        },
+        }),
         protection: selected.protection.as_ref().map(ProtectionReport::from),
         conditions: condition_reports(observed, selected, policies, now),
         autoscaler: selected.autoscaler.map(describe_autoscaler),
@@ -294,8 +402,11 @@ fn summarize(
         source, settings, ..
     }) = &selected.protection
     else {
-        let (_, why) = without_policy(observed, selected.deployment);
-        return vec![format!("Not protected: {why}")];
+        let why = observed
+            .settings
+            .default_policy
+            .why_uncovered(selected.deployment);
+        return vec![format!("Not protected: {}", why.advice)];
     };
     let is_protected = conditions.last().is_some_and(|last| last.status == "True");
     if !is_protected && settings.is_default_policy() {
@@ -351,32 +462,6 @@ impl From<Condition> for ConditionReport {
             reason: condition.reason,
             message: condition.message,
         }
-    }
-}
-
-/// Returns why no policy applies to a workload, as a reason and a message.
-pub(super) fn without_policy(
-    observed: &ObservedWorkloads,
-    deployment: &DeploymentView,
-) -> (&'static str, String) {
-    if is_opted_out(deployment.handover.as_deref()) {
-        let message = format!(
-            "the workload or its pod template has the annotation {HANDOVER_ANNOTATION}: Off"
-        );
-        ("OptedOut", message)
-    } else if let Some(error) = annotation_error(deployment) {
-        ("InvalidOptIn", error)
-    } else if observed.settings.default_policy.excludes(deployment) {
-        let message = "evictionHold.defaultPolicy.exclude selects the workload";
-        ("Excluded", message.to_owned())
-    } else {
-        let annotate = format!("annotate the workload with {HANDOVER_ANNOTATION}=Auto");
-        let message = if deployment.kind == WorkloadKind::Deployment {
-            format!("set evictionHold.defaultPolicy.enabled, or {annotate}")
-        } else {
-            format!("{annotate}; the default policy covers only Deployments")
-        };
-        ("NotOptedIn", message)
     }
 }
 
@@ -450,7 +535,7 @@ fn find_pod<'a>(observed: &'a ObservedWorkloads, name: &str) -> Option<&'a PodSu
         .find(|pod| pod.metadata.name.as_deref() == Some(name))
 }
 
-/// Returns the result of a drain's eviction at `now`. Ignores busy rules, which `belay explain pod` covers, and the holds of
+/// Returns the result of a drain's eviction at `now`. Ignores configured busy rules, which `belay explain pod` covers, and the holds of
 /// pinned pods.
 fn eviction(
     observed: &ObservedWorkloads,
@@ -458,11 +543,16 @@ fn eviction(
     name: &str,
     now: Timestamp,
 ) -> EvictionReport {
+    let pod = find_pod(observed, name);
+    let rule = match pod.and_then(|pod| observed.rule_of(pod)) {
+        Some(_) => BusyRule::None,
+        None => BusyRule::Default,
+    };
     let index = Some(&observed.index);
     let answer =
-        eviction::predict(namespace, name, "", &observed.settings, None, index, now).answer;
+        eviction::predict(namespace, name, "", &observed.settings, rule, index, now).answer;
 
-    let denial = find_pod(observed, name).and_then(|pod| {
+    let denial = pod.and_then(|pod| {
         let budgets = project::removers::budgets(pod, &observed.budgets);
         budget_denial(&PodFacts {
             budgets: &budgets,
@@ -479,7 +569,10 @@ impl HumanReadable for Report {
         } else {
             "replicas"
         };
-        let details = format!(": {} {noun}, {}", self.replicas, self.strategy);
+        let details = match self.strategy {
+            Some(strategy) => format!(": {} {noun}, {strategy}", self.replicas),
+            None => String::new(),
+        };
         let title = format!("{} {}/{}", self.kind, self.namespace, self.name);
         page.heading(&title, &details);
         page.gap();

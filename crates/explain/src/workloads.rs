@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use belay_cache::index::{Policy, SelectedWorkload};
 use belay_holds::policy::Source;
 use belay_holds::view::hold::{HoldView, Outcome};
-use belay_holds::view::{DeploymentView, ObjectRef, Strategy};
+use belay_holds::view::{DeploymentView, Strategy};
 use belay_terminal::page::{HumanReadable, Page, Row, Tone};
 use jiff::Timestamp;
 use schemars::JsonSchema;
@@ -14,9 +14,9 @@ use serde::Serialize;
 use super::observed::{ObservedWorkloads, Selection};
 use super::pod::write_warnings;
 use super::unread::write_unread;
-use super::workload::{
-    describe_source, missing_gate, policies_in, without_policy, workload_conditions,
-};
+use super::unreplicated::{self, Id};
+use super::verdict::Verdict;
+use super::workload::{describe_source, missing_gate, policies_in, workload_conditions};
 
 /// The protection of the workloads in one namespace or in all.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -24,7 +24,8 @@ use super::workload::{
 pub struct Report {
     #[serde(skip)]
     is_preview: bool,
-    /// The Deployments, Rollouts and StatefulSets, sorted by namespace and name.
+    /// The Deployments, Rollouts, StatefulSets, CronJobs, and running or interrupted Jobs, sorted by namespace and name.
+    /// With `--from`, a CronJob is listed only while it has a running pod.
     workloads: Vec<WorkloadReport>,
     /// Outages of Belay, and labels that have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -47,15 +48,6 @@ struct WorkloadReport {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-struct Verdict {
-    /// Whether Belay holds evictions to keep the workload available.
-    protected: bool,
-    /// What protects the workload: `DefaultPolicy`, `Annotation` or `HandoverPolicy`. Otherwise why it is not protected.
-    reason: &'static str,
-    message: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct LastHold {
     name: String,
@@ -67,16 +59,6 @@ struct LastHold {
     is_failure: bool,
 }
 
-impl Verdict {
-    fn unprotected(reason: &'static str, message: impl Into<String>) -> Self {
-        Self {
-            protected: false,
-            reason,
-            message: message.into(),
-        }
-    }
-}
-
 /// Explains the selected workloads. In a preview, an outage of Belay is only a warning.
 pub(super) fn explain(
     observed: &ObservedWorkloads,
@@ -86,28 +68,24 @@ pub(super) fn explain(
 ) -> Report {
     let mut missing_gates = Vec::new();
     let mut verdicts = deployment_verdicts(observed, selection, now, &mut missing_gates);
-    for ObjectRef {
-        namespace, name, ..
-    } in &observed.stateful_sets
-    {
-        let message = "a StatefulSet's pod cannot start until the old pod is gone; use several replicas and a \
-                       PodDisruptionBudget";
-        let id = [namespace, name, "StatefulSet"].map(str::to_owned);
-        verdicts.push((id, Verdict::unprotected("StatefulSet", message)));
+    for (id, pods) in unreplicated::find(observed) {
+        let verdict = unreplicated::verdict(observed, &id, &pods, now);
+        verdicts.push((id, verdict));
     }
     verdicts.sort_by(|(one, _), (other, _)| one.cmp(other));
 
     let outage = observed.health.outages().next().filter(|_| !is_preview);
     let last_holds = last_holds(&observed.holds);
     let mut workloads = Vec::new();
-    for ([namespace, name, kind], verdict) in verdicts {
+    for (id, verdict) in verdicts {
         let verdict = match outage {
             Some(outage) if verdict.protected => {
                 Verdict::unprotected(outage.reason, &outage.message)
             }
             _ => verdict,
         };
-        let last_hold = last_holds.get(&[&*namespace, &*name, &*kind]);
+        let last_hold = last_holds.get(&id);
+        let [namespace, name, kind] = id;
         workloads.push(WorkloadReport {
             workload: format!("{kind}/{namespace}/{name}"),
             verdict,
@@ -129,9 +107,6 @@ pub(super) fn explain(
         unread: observed.unread.clone(),
     }
 }
-
-/// The namespace, name and kind of a workload.
-type Id = [String; 3];
 
 fn deployment_verdicts(
     observed: &ObservedWorkloads,
@@ -158,7 +133,7 @@ fn deployment_verdicts(
                         kind,
                         ..
                     } = selected.deployment;
-                    let id = [namespace, name, kind.as_str()].map(str::to_owned);
+                    let id = unreplicated::id(namespace, name, kind.as_str());
                     (id, verdict(observed, selected, policies, now))
                 }),
         );
@@ -173,18 +148,14 @@ fn verdict(
     now: Timestamp,
 ) -> Verdict {
     let deployment = selected.deployment;
-    if !observed.settings.hold_enabled {
-        return Verdict::unprotected("Disabled", "evictionHold.enabled is false");
-    }
-    if observed.settings.rules.excludes(&deployment.namespace) {
-        let message = "Belay never holds evictions in kube-system, in its own namespace, or in an excluded namespace";
-        return Verdict::unprotected("NamespaceExcluded", message);
+    if let Some(verdict) = Verdict::of_namespace(&observed.settings, &deployment.namespace) {
+        return verdict;
     }
 
     let conditions = workload_conditions(observed, selected, policies, now);
     let (Some(protection), Some([_, _, protected])) = (&selected.protection, conditions) else {
-        let (reason, message) = without_policy(observed, deployment);
-        return Verdict::unprotected(reason, message);
+        let why = observed.settings.default_policy.why_uncovered(deployment);
+        return Verdict::unprotected(why.reason, why.advice);
     };
     if protected.status != Some(true) {
         let prefix = format!("{}: ", deployment.name);
@@ -215,7 +186,7 @@ fn verdict(
 }
 
 /// Returns the most recently requested hold, by its workload's namespace, name and kind.
-fn last_holds(holds: &[HoldView]) -> HashMap<[&str; 3], &HoldView> {
+fn last_holds(holds: &[HoldView]) -> HashMap<Id, &HoldView> {
     let mut sorted: Vec<&HoldView> = holds.iter().collect();
     // A hold that was not needed must not hide the handover that was requested with it.
     sorted.sort_by_key(|hold| {
@@ -225,10 +196,7 @@ fn last_holds(holds: &[HoldView]) -> HashMap<[&str; 3], &HoldView> {
 
     sorted
         .into_iter()
-        .map(|hold| {
-            let workload = &hold.spec.workload;
-            ([&*hold.namespace, &*workload.name, &*workload.kind], hold)
-        })
+        .map(|hold| (unreplicated::workload_of(hold), hold))
         .collect()
 }
 
@@ -240,7 +208,7 @@ impl From<&HoldView> for LastHold {
             node: hold.spec.victim_node.clone(),
             result: outcome.map_or(hold.status.phase.as_str(), Outcome::as_str),
             requested_at: format!("{:.0}", hold.spec.requested_at),
-            is_failure: outcome.is_some_and(Outcome::is_failure),
+            is_failure: outcome.is_some_and(|it| it.is_failure() || it == Outcome::Unprotected),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Parses the object argument. Accepts kubectl's forms, and the NAMESPACE/NAME form that holds and logs use.
 
+use belay_explain::workload;
 use clap::builder::{PossibleValue, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command, Error};
@@ -7,33 +8,48 @@ use clap::{Arg, Command, Error};
 use crate::cli::UsageError;
 
 /// The API groups of the types. A form with a version comes first, because it ends with the form without one.
-const GROUP_SUFFIXES: [&str; 4] = [".v1.apps", ".apps", ".v1alpha1.argoproj.io", ".argoproj.io"];
+const GROUP_SUFFIXES: [&str; 6] = [
+    ".v1.apps",
+    ".apps",
+    ".v1.batch",
+    ".batch",
+    ".v1alpha1.argoproj.io",
+    ".argoproj.io",
+];
 
 /// A type of object that can be explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Pod,
     Node,
-    Workload,
-    Rollout,
+    /// A workload of any kind.
+    AnyWorkload,
+    Workload(workload::Kind),
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Pod, Self::Node, Self::Workload, Self::Rollout];
+    const ALL: [Self; 8] = [
+        Self::Pod,
+        Self::Node,
+        Self::AnyWorkload,
+        Self::Workload(workload::Kind::Deployment),
+        Self::Workload(workload::Kind::Rollout),
+        Self::Workload(workload::Kind::StatefulSet),
+        Self::Workload(workload::Kind::CronJob),
+        Self::Workload(workload::Kind::Job),
+    ];
 
     /// Returns the primary name, followed by its aliases.
     fn names(self) -> &'static [&'static str] {
         match self {
             Self::Pod => &["pod", "pods", "po"],
             Self::Node => &["node", "nodes", "no"],
-            Self::Workload => &[
-                "workload",
-                "workloads",
-                "deployment",
-                "deployments",
-                "deploy",
-            ],
-            Self::Rollout => &["rollout", "rollouts", "ro"],
+            Self::AnyWorkload => &["workload", "workloads"],
+            Self::Workload(workload::Kind::Deployment) => &["deployment", "deployments", "deploy"],
+            Self::Workload(workload::Kind::Rollout) => &["rollout", "rollouts", "ro"],
+            Self::Workload(workload::Kind::StatefulSet) => &["statefulset", "statefulsets", "sts"],
+            Self::Workload(workload::Kind::CronJob) => &["cronjob", "cronjobs", "cj"],
+            Self::Workload(workload::Kind::Job) => &["job", "jobs"],
         }
     }
 
@@ -54,13 +70,14 @@ impl Kind {
 /// The first argument: TYPE, or TYPE/NAME.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Subject {
-    pub(super) kind: Kind,
+    kind: Kind,
     name: Option<String>,
 }
 
-/// The name and namespace of an object.
+/// The kind, name and namespace of an object.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Object<'a> {
+    pub(super) kind: Kind,
     /// `None` if the user specified no namespace.
     pub(super) namespace: Option<&'a str>,
     pub(super) name: &'a str,
@@ -80,7 +97,11 @@ impl Subject {
 
     /// Returns whether the argument is the type of workloads, without a name.
     pub(super) fn is_workload_list(&self) -> bool {
-        self.kind == Kind::Workload && self.name.is_none()
+        let lists = matches!(
+            self.kind,
+            Kind::AnyWorkload | Kind::Workload(workload::Kind::Deployment)
+        );
+        lists && self.name.is_none()
     }
 
     /// Resolves the object from `TYPE/NAME` or the separate `name` argument. Either can include a namespace, except for
@@ -105,6 +126,19 @@ impl Subject {
             }
         };
 
+        // The list of workloads shows each as KIND/NAMESPACE/NAME. A namespace can also be named like a kind.
+        let is_kind =
+            |prefix, rest: &str| rest.contains('/') || namespace.is_some_and(|it| it != prefix);
+        let (kind, object) = match object.split_once('/') {
+            Some((prefix, rest)) if self.kind == Kind::AnyWorkload && is_kind(prefix, rest) => {
+                match Kind::from_name(prefix) {
+                    Some(kind @ Kind::Workload(_)) => (kind, rest),
+                    _ => (self.kind, object),
+                }
+            }
+            _ => (self.kind, object),
+        };
+
         let (namespace_in_name, name) = match object.split_once('/') {
             Some((namespace, name)) if self.kind != Kind::Node => (Some(namespace), name),
             _ => (None, object),
@@ -123,6 +157,7 @@ impl Subject {
         }
 
         Ok(Object {
+            kind,
             namespace: namespace_in_name.or(namespace),
             name,
         })

@@ -28,11 +28,24 @@ pub fn policy(name: &str, spec: &str) -> String {
 }
 
 impl Namespace {
-    /// Lists the namespace's EvictionHolds.
+    /// Lists the namespace's EvictionHolds, without those that only record an eviction or the wait of a pinned pod.
     ///
     /// # Errors
     /// If the request fails.
     pub async fn holds(&self) -> anyhow::Result<Vec<Value>> {
+        let mut holds = self.holds_and_records().await?;
+        holds.retain(|hold| {
+            let spec = &hold["spec"];
+            spec["reason"] != "Pinned" && spec["deadline"] != spec["requestedAt"]
+        });
+        Ok(holds)
+    }
+
+    /// Lists all of the namespace's EvictionHolds.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn holds_and_records(&self) -> anyhow::Result<Vec<Value>> {
         self.list("evictionholds.belay.dev").await
     }
 

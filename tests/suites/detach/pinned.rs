@@ -55,7 +55,16 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
             exit.success() && exit.text().contains("so it is evicted last"),
             "{exit}"
         );
-        Ok(())
+        ns.eventually("the wait is recorded", SOON, async || {
+            let all = ns.holds_and_records().await?;
+            ensure!(
+                all.iter()
+                    .any(|hold| hold["status"]["outcome"] == "EvictedLast"),
+                "{all:?}"
+            );
+            Ok(())
+        })
+        .await
     });
 }
 

@@ -27,7 +27,10 @@ fn hold_shows_pod_node_and_deadline_and_can_be_selected() {
             anyhow::bail!("{table}")
         };
         ensure!(
-            *header == ["NAME", "POD", "NODE", "PHASE", "REASON", "DEADLINE", "AGE"],
+            *header
+                == [
+                    "NAME", "POD", "NODE", "PHASE", "OUTCOME", "REASON", "HELD", "DEADLINE", "AGE"
+                ],
             "{table}"
         );
         let [_, pod, node, "Active", _, deadline, _] = row[..] else {

@@ -228,7 +228,7 @@ fn commands_exit_with_their_documented_codes() {
             ),
             (&["explain", "pod", "nobody", "-n", ns_name], 1, "not found"),
             (&["explain", "node", "nobody"], 1, "node nobody not found"),
-            (&["explain", "statefulset", "web"], 2, "deployment"),
+            (&["explain", "daemonset", "web"], 2, "deployment"),
             (&["check-config", &good], 0, "good.yaml: valid"),
             (&["check-config", &good, "-o", "json"], 0, "\"good\": true"),
             (

@@ -185,7 +185,15 @@ fn drain_succeeds_silently_without_any_webhook_replica() {
                 holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0,
                 "the pod was held or restarted"
             );
-            Ok(())
+            ns.eventually("the outage is recorded", SOON, async || {
+                let all = ns.holds_and_records().await?;
+                ensure!(
+                    all.iter().any(|hold| hold["status"]["reason"] == "NotHeld"),
+                    "{all:?}"
+                );
+                Ok(())
+            })
+            .await
         };
         finally(body, scale(ns, belay, "webhook", 2)).await
     });

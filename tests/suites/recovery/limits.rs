@@ -53,7 +53,7 @@ fn member_that_has_no_other_node_is_not_awaited() {
         for node in &database.all_nodes {
             ns.cordon(node).await?;
         }
-        ns.evict("db-0", Expected::Allowed).await?;
+        ns.kubectl(["delete", "pod", "db-0"]).ok().await?;
         ns.evict(&held.name, held_for("has no node")).await?;
 
         let nodes = Api::<Node>::all(ns.cluster().client().clone());

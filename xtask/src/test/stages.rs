@@ -286,6 +286,7 @@ pub(super) static STAGES: &[Stage] = &[
         "karpenter-launches",
         Tier::Release,
         &[
+            "karpenter::jobs::",
             "karpenter::last_pod::",
             "karpenter::launches::",
             "karpenter::leases::",
@@ -299,6 +300,7 @@ pub(super) static STAGES: &[Stage] = &[
         "crates/eviction/holds/src/handover/churn",
         "crates/eviction/cache/src/live/capacity",
         "tests/suites/karpenter/anti_affinity.rs",
+        "tests/suites/karpenter/jobs.rs",
         "tests/suites/karpenter/last_pod.rs",
         "tests/suites/karpenter/launches.rs",
         "tests/suites/karpenter/leases.rs",

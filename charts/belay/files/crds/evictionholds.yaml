@@ -24,8 +24,14 @@ spec:
     - jsonPath: .status.phase
       name: Phase
       type: string
+    - jsonPath: .status.outcome
+      name: Outcome
+      type: string
     - jsonPath: .status.reason
       name: Reason
+      type: string
+    - jsonPath: .status.heldFor
+      name: Held
       type: string
     - jsonPath: ..['status','spec'].deadline
       name: Deadline
@@ -55,8 +61,9 @@ spec:
         description: >-
           EvictionHold records that Belay is delaying the eviction of a pod, what it is
           waiting for, and the deadline. While a pod is held, Belay denies its eviction with
-          HTTP 429, which eviction clients retry. Belay creates, updates and deletes
-          EvictionHolds automatically.
+          HTTP 429, which eviction clients retry. An eviction that was not held gets a
+          completed EvictionHold if it took a workload down or killed a job. Belay creates,
+          updates and deletes EvictionHolds automatically.
         properties:
           spec:
             description: >-
@@ -91,12 +98,14 @@ spec:
               reason:
                 description: |-
                   Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
-                  waiting for the pod's job to finish. Retire: the pod is idle, and Belay is deleting its owner so that the pod
-                  shuts down without accepting another job.
+                  waiting for the pod's job to finish, or for the other members of its StatefulSet. Retire: the pod is idle, and
+                  Belay is deleting its owner so that the pod shuts down without accepting another job. Pinned: the pod can run only
+                  on its node, and waits for the node's other pods.
                 enum:
                 - Handover
                 - Busy
                 - Retire
+                - Pinned
                 type: string
               requestedAt:
                 description: Time when the hold started, usually when the eviction was first requested.
@@ -135,8 +144,8 @@ spec:
                 type: object
               workload:
                 description: |-
-                  The object that the held pod belongs to: its Deployment or Rollout for a handover, or the owner that its busy
-                  rule reads. Unset if the pod has no such object.
+                  The object that the held pod belongs to: its Deployment or Rollout, the owner that its busy rule reads, or
+                  its controller. Unset if the pod has no such object.
                 nullable: true
                 properties:
                   group:
@@ -245,6 +254,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              heldFor:
+                description: Time from spec.requestedAt to status.releasedAt, such as 1m12s.
+                nullable: true
+                type: string
               lastRequestedAt:
                 description: >-
                   Time of the most recent eviction request after spec.requestedAt. Updated at
@@ -275,6 +288,9 @@ spec:
                   not help, because the replacement was rejected or unschedulable, or the rollout failed.
                   Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
                   new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
+                  MajorityKept: enough other members of the StatefulSet were available. EvictedLast: the pod can run only on its node,
+                  and was evicted after the node's held pods. Unprotected: the eviction took a workload down or killed a job, for the
+                  reason in status.reason.
                 enum:
                 - HandedOver
                 - NotNeeded
@@ -285,6 +301,9 @@ spec:
                 - Abandoned
                 - JobEnded
                 - Retired
+                - MajorityKept
+                - EvictedLast
+                - Unprotected
                 nullable: true
                 type: string
               phase:
@@ -300,9 +319,9 @@ spec:
                 nullable: true
                 type: string
               reason:
-                description: >-
-                  CamelCase identifier for what the hold is waiting for. After the hold is
-                  released, it equals status.outcome.
+                description: |-
+                  CamelCase identifier for what the hold is waiting for. After the hold is released, it equals status.outcome,
+                  or shows why the pod was not protected.
                 nullable: true
                 type: string
               releasedAt:
@@ -333,6 +352,7 @@ spec:
     - jsonPath: .spec.victim.name
     - jsonPath: .spec.victim.node
     - jsonPath: .status.phase
+    - jsonPath: .status.outcome
     served: true
     storage: true
     subresources:

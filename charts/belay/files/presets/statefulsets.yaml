@@ -2,7 +2,7 @@
 # the StatefulSet's `minReadySeconds`. A PodDisruptionBudget ignores `minReadySeconds`.
 #
 # Limitations:
-# - Simultaneous evictions can all see a healthy StatefulSet. Only a PodDisruptionBudget guarantees one at a time.
+# - Simultaneous evictions are put in order only on nodes with a removal signal, such as a cordon.
 # - The rule selects every StatefulSet, and also waits if a budget would allow several unavailable pods. Set
 #   `namespaces` in `busyHints.presetOverrides` to restrict it. List this preset last, because the first rule that
 #   selects a pod applies.

@@ -8,10 +8,8 @@ use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, PatchParams, PostParams, Preconditions};
 use serde::de::DeserializeOwned;
 
+pub use belay_kube_rules::managers::FIELD_MANAGER;
 pub use error::{ApplyError, result_label};
-
-/// Belay's field manager. A policy can specify another for the writes to a workload or its autoscaler.
-pub const FIELD_MANAGER: &str = "belay";
 
 /// The timeout for a write. The API server allows 34s if webhooks are slow, but a decision that old is stale and
 /// should be made again.

@@ -99,6 +99,9 @@ fn has_label(labels: &BTreeMap<String, String>, selector: &str) -> bool {
 /// Set on a pod that a handover has detached from its ReplicaSet.
 pub const DETACHED: &str = "belay.dev/detached";
 
+/// Marks a pod that `belay drain` created. The value identifies its run.
+pub const PRE_PULL: &str = "belay.dev/pre-pull";
+
 /// Pod label that changes how Cluster API drains the pod.
 pub const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 

@@ -9,6 +9,7 @@ pub mod drainability;
 pub mod duration;
 pub mod eviction;
 mod int_or_percent;
+pub mod jobs;
 pub mod labels;
 pub mod managers;
 mod moment;

@@ -5,6 +5,9 @@ mod tests;
 
 use crate::labels::{APP_INSTANCE, MANAGED_BY};
 
+/// Belay's field manager. A policy can specify another for the writes to a workload or its autoscaler.
+pub const FIELD_MANAGER: &str = "belay";
+
 /// Its value starts with the name of the Application, followed by a colon.
 pub const ARGO_CD_TRACKING_ID: &str = "argocd.argoproj.io/tracking-id";
 

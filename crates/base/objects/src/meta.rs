@@ -172,7 +172,8 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 30] = [
+    pub const RETAINED_KEYS: [&str; 31] = [
+        belay_kube_rules::annotations::HANDOVER,
         belay_kube_rules::operators::OWNED_BY,
         belay_kube_rules::annotations::PRE_STOP_SECONDS,
         belay_kube_rules::annotations::ACCEPT_FINDINGS,

@@ -146,7 +146,20 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
         deserialize_with = "or_default",
         skip_serializing_if = "is_default"
     )]
+    pub ordinals: Ordinals,
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub template: T,
+}
+
+/// The numbering of a StatefulSet's pods.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ordinals {
+    #[serde(default, deserialize_with = "or_default")]
+    pub start: u32,
 }
 
 impl<T> WorkloadSpec<T> {
@@ -161,6 +174,7 @@ impl<T> WorkloadSpec<T> {
             strategy: self.strategy,
             update_strategy: self.update_strategy,
             pod_management_policy: self.pod_management_policy,
+            ordinals: self.ordinals,
             template: convert(self.template),
         }
     }

@@ -37,3 +37,14 @@ impl SeededRng {
         format!("{:016x}", self.next_u64())
     }
 }
+
+/// Returns the seeds of a comparison with a plain drain. `BELAY_COMPARISONS` overrides their number, and
+/// `BELAY_COMPARISON_SEED` sets the first one.
+pub fn comparison_seeds(default_count: u64) -> std::ops::Range<u64> {
+    let number = |name, default| match std::env::var(name) {
+        Ok(text) => text.parse().expect("the variable is a number"),
+        Err(_) => default,
+    };
+    let first = number("BELAY_COMPARISON_SEED", 0);
+    first..first + number("BELAY_COMPARISONS", default_count)
+}

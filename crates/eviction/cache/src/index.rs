@@ -8,9 +8,11 @@ mod autoscalers;
 mod budgets;
 mod busy;
 mod changes;
+mod default_rules;
 mod dirty;
 mod launches;
 mod marked_pods;
+mod members;
 mod namespaces;
 mod neighbors;
 mod new_pods;
@@ -39,8 +41,9 @@ use parking_lot::RwLock;
 
 pub use self::autoscalers::AutoscalerSink;
 pub use self::busy::{
-    BusyFacts, BusyPodSink, GovernedPod, LinkedSink, MemberSink, OwnerSink, RelatedSink, find_hold,
+    BusyFacts, BusyPodSink, GovernedPod, LinkedSink, OwnerSink, RelatedSink, find_hold,
 };
+pub use self::default_rules::DefaultScope;
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::launches::NodeClaimSink;
 pub use self::namespaces::{IgnoredNamespace, ProtectedNamespace};
@@ -81,6 +84,7 @@ struct State {
     /// ReplicaSet UIDs of the pods on each node, with one entry per pod.
     sets_by_node: HashMap<Arc<str>, Vec<Arc<str>>>,
     ordered_pods: neighbors::OrderedPods,
+    owned_pods: members::OwnedPods,
     replica_sets: NamespacedMap<ReplicaSetView>,
     /// Names of ReplicaSets by the UID of their Deployment.
     sets_by_deployment: HashMap<Box<str>, BTreeSet<Box<str>>>,
@@ -104,7 +108,6 @@ struct State {
     launches: launches::Launches,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: NamespacedMap<()>,
-    /// The StatefulSets that have the handover annotation.
     stateful_sets: NamespacedMap<StatefulSet>,
     /// Namespaces that opted out.
     ignored_namespaces: HashSet<Box<str>>,
@@ -117,6 +120,7 @@ struct State {
     holds: NamespacedMap<HoldView>,
     /// Names of handover holds by workload.
     holds_by_workload: HashMap<WorkloadKey, BTreeSet<Box<str>>>,
+    hold_queues: members::HoldQueues,
     /// The objects that busy rules read.
     busy: busy::BusyIndex,
 }
@@ -171,6 +175,7 @@ impl Index {
             pods_by_set,
             sets_by_node,
             ordered_pods,
+            owned_pods,
             replica_sets,
             sets_by_deployment,
             set_owner,
@@ -193,6 +198,7 @@ impl Index {
             policies,
             holds,
             holds_by_workload,
+            hold_queues,
             busy,
         } = &*self.state.read();
 
@@ -200,6 +206,8 @@ impl Index {
             && pods_by_set.is_empty()
             && sets_by_node.is_empty()
             && ordered_pods.is_empty()
+            && owned_pods.is_empty()
+            && hold_queues.is_empty()
             && replica_sets.is_empty()
             && sets_by_deployment.is_empty()
             && set_owner.is_empty()

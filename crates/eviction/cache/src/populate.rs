@@ -8,13 +8,13 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::second_cache::{SecondCache, TeeSink};
-use belay_busy_rules::{Rule, WaitFor};
+use belay_busy_rules::Rule;
 use belay_config::{Config, ConsolidationMode, RuleSelector};
 use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::hold::Rules;
 use belay_holds::view::hold::HoldView;
 use belay_holds::view::{GroupKind, ScalerKind, WorkloadKind};
-use belay_kube_rules::labels::{IGNORE_SELECTOR, MEMBER_LABEL, PROTECT_SELECTOR};
+use belay_kube_rules::labels::{IGNORE_SELECTOR, PROTECT_SELECTOR};
 use belay_resources::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::DynamicObject;
@@ -24,8 +24,8 @@ use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
 use crate::index::{
-    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
-    NodeClaimSink, ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
+    AutoscalerSink, BusyPodSink, IgnoredNamespace, Index, IndexSink, LinkedSink, NodeClaimSink,
+    ObservedNode, OwnerSink, Policy, PolicyTarget, ProtectedNamespace, RelatedSink,
     TerminationSink, TerminationSource,
 };
 use crate::project::autoscaler::scaled_object_kind;
@@ -396,7 +396,6 @@ pub fn watch_busy_inputs(
 
     // Rules that read the same objects share one watch.
     let mut related = BTreeMap::new();
-    let mut members = None;
     let mut health = RuleHealth::default();
     for (rule_index, (rule, selector)) in index.rules().iter().zip(selectors.iter()).enumerate() {
         let name = &rule.spec.name;
@@ -415,10 +414,6 @@ pub fn watch_busy_inputs(
             let watch = related
                 .entry(kind)
                 .or_insert_with(|| watch_related(watches, index, resources, kind));
-            inputs.push(watch.clone());
-        }
-        if rule.spec.wait_for == WaitFor::StatefulSet {
-            let watch = members.get_or_insert_with(|| watch_members(watches, index));
             inputs.push(watch.clone());
         }
         health.inputs.push(inputs);
@@ -485,19 +480,6 @@ fn watch_related(
     let kind =
         WatchedKind::from(kind.clone()).with_list_options("busy rules", None, RELATED_PAGE_SIZE);
     discovery::follow(watches, resources.clone(), kind, sink.projection(), sink)
-}
-
-fn watch_members(watches: &Watches, index: &Index) -> Health {
-    let pods = Api::all(watches.client.clone());
-    let config = watcher::Config::default().labels(MEMBER_LABEL);
-    let project = |pod: &PodSubset| Some(project::member::member(pod));
-    watches.start(
-        "pods of StatefulSets",
-        pods,
-        config,
-        project,
-        MemberSink(index.clone()),
-    )
 }
 
 /// Watches the pods that match a rule's label selector. Caches only those in namespaces that the rule covers and that

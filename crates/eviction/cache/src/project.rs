@@ -6,7 +6,7 @@
 pub mod autoscaler;
 pub mod busy;
 pub mod intern;
-pub mod member;
+mod job;
 pub mod node_claim;
 mod problem;
 pub mod removers;
@@ -15,10 +15,13 @@ pub mod scale_down;
 pub mod selectors;
 mod shutdown;
 mod startup;
+mod stateful_set;
 mod template;
 pub mod termination;
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use belay_busy_rules::hints;
 use belay_holds::handover::endpoint_removal::UNREADY_REASON;
@@ -27,7 +30,7 @@ use belay_holds::node_removal::PREEMPTION_SCHEDULED;
 use belay_holds::ownership::{MANAGED_ANNOTATION, Record};
 use belay_holds::policy::{
     DEFAULT_MAX_DETACHED_PODS, HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings,
-    stateful_set_annotation_error,
+    may_be_opted_out,
 };
 use belay_holds::view::cost::COST_ANNOTATION;
 use belay_holds::view::hold::{
@@ -35,7 +38,7 @@ use belay_holds::view::hold::{
 };
 use belay_holds::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_holds::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, NodeTraits, NodeView, ObjectRef, PodPhase,
+    DeploymentStatus, DeploymentView, IntOrPercent, Job, NodeTraits, NodeView, ObjectRef, PodPhase,
     PodView, Preemption, ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
 };
 use belay_kube_rules::annotations::{DEPLOYMENT_REVISION, ROLLOUT_REVISION};
@@ -48,9 +51,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
+pub use self::stateful_set::{StatefulSet, stateful_set};
 use crate::subset::{
-    ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
-    selector,
+    ClaimSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, selector,
 };
 use crate::{held_pod, hold_conditions};
 use belay_client::clock::Clock;
@@ -62,16 +65,6 @@ pub struct VolumeClaim {
     pub name: Box<str>,
     /// Whether only one node can mount the volume.
     pub is_exclusive: bool,
-}
-
-/// A StatefulSet.
-#[derive(Clone, Debug)]
-pub struct StatefulSet {
-    pub object: ObjectRef,
-    /// The warning to report if the StatefulSet has the opt-in annotation.
-    pub annotation_error: Option<String>,
-    /// Whether the annotation is `Off`.
-    pub is_opted_out: bool,
 }
 
 /// Builds an object reference from metadata.
@@ -217,6 +210,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
     let managed = annotation(meta, MANAGED_ANNOTATION);
     let started_at = pod.status.start_time.as_ref().map(|time| time.0);
 
+    let job = job::view(pod);
     let ready_since = ready_since(pod);
     let problem = match ready_since {
         Some(_) => None,
@@ -230,6 +224,9 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         node: node_name(pod).map(Into::into),
         replica_set: controller_uid(meta, "ReplicaSet")
             .or_else(|| held_pod::detached_from(meta).map(|set| set.uid.into())),
+        owner: owner(meta, job.as_ref()).map(Arc::new),
+        job,
+        is_opted_out: may_be_opted_out(annotation(meta, HANDOVER_ANNOTATION)),
         created_at: creation_time(meta),
         hold_mark: held_pod::read(meta),
         do_not_disrupt: held_pod::read_do_not_disrupt(meta, started_at),
@@ -251,6 +248,30 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
             _ => ScaleDownMark::read(cost, &Record::parse(managed)),
         },
     }
+}
+
+/// Returns [`PodView::owner`]. It is omitted for the kinds of pods that are the most numerous.
+fn owner(meta: &ObjectMeta, job: Option<&Job>) -> Option<WorkloadRef> {
+    let reference = controlling_owner(meta)?;
+    let group = reference
+        .api_version
+        .split_once('/')
+        .map_or("", |(group, _)| group);
+
+    // A Deployment controls only a detached pod.
+    let is_omitted = matches!(
+        (group, reference.kind.as_str()),
+        ("apps", "ReplicaSet" | "Deployment" | "DaemonSet") | ("", "Node")
+    );
+    if is_omitted || matches!(job, Some(Job::Ended { .. })) {
+        return None;
+    }
+    Some(WorkloadRef {
+        group: group.to_owned(),
+        kind: reference.kind.clone(),
+        name: reference.name.clone(),
+        uid: reference.uid.clone(),
+    })
 }
 
 /// Returns the `Ready` condition if it is the one with which Belay removes the pod from its Services.
@@ -392,18 +413,6 @@ pub fn claim(claim: &ClaimSubset) -> VolumeClaim {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         is_exclusive: modes.all(|mode| mode.starts_with("ReadWriteOnce")),
-    }
-}
-
-/// Projects a StatefulSet.
-pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
-    let object = object_ref(&set.metadata);
-    let handover = annotation(&set.metadata, HANDOVER_ANNOTATION);
-    StatefulSet {
-        annotation_error: handover
-            .and_then(|value| stateful_set_annotation_error(&object.name, value)),
-        is_opted_out: belay_holds::policy::is_opted_out(handover),
-        object,
     }
 }
 
@@ -579,6 +588,7 @@ fn hold_spec(spec: &api::EvictionHoldSpec, status: &api::EvictionHoldStatus) -> 
             api::HoldReason::Handover => HoldReason::Handover,
             api::HoldReason::Busy => HoldReason::Busy,
             api::HoldReason::Retire => HoldReason::Retire,
+            api::HoldReason::Pinned => HoldReason::Pinned,
         },
         workload: workload.unwrap_or_default(),
         evictor: spec.evictor.clone().unwrap_or_default(),
@@ -619,6 +629,9 @@ fn hold_status(status: api::EvictionHoldStatus) -> HoldStatus {
             api::HoldOutcome::Abandoned => Outcome::Abandoned,
             api::HoldOutcome::JobEnded => Outcome::JobEnded,
             api::HoldOutcome::Retired => Outcome::Retired,
+            api::HoldOutcome::MajorityKept => Outcome::MajorityKept,
+            api::HoldOutcome::EvictedLast => Outcome::EvictedLast,
+            api::HoldOutcome::Unprotected => Outcome::Unprotected,
         }),
         method: [Mode::Restart, Mode::Scale, Mode::Detach]
             .into_iter()

@@ -9,9 +9,10 @@ use arc_swap::ArcSwap;
 use belay_holds::handover::HandoverRules;
 use belay_holds::hold::Rules;
 use belay_holds::node_removal::Signals;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use tokio_util::sync::CancellationToken;
 
+use crate::index::DefaultScope;
 use belay_config::{Config, DefaultPolicy};
 
 /// How often the file is read. The kubelet can take a minute or more to update a mounted ConfigMap, so polling faster
@@ -63,6 +64,21 @@ impl Settings {
             signals: node_removal.signals(),
             costs_are_ranked: config.deletion_cost.enabled,
         }
+    }
+
+    /// Returns what a query needs to apply the default policy's rules, unless Belay holds nothing in the namespace.
+    pub fn default_scope(
+        &self,
+        namespace: &str,
+        assumes_drain: bool,
+        now: Timestamp,
+    ) -> Option<DefaultScope<'_>> {
+        let can_hold = self.hold_enabled && !self.rules.excludes(namespace);
+        can_hold.then_some(DefaultScope {
+            policy: &self.default_policy,
+            assumes_drain,
+            now,
+        })
     }
 }
 

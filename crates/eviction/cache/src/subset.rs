@@ -14,6 +14,7 @@ use belay_objects::{
 };
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolumeClaim, Pod, ReplicationController, Service,
 };
@@ -51,6 +52,7 @@ impl PodSubset {
 pub(crate) struct PodSpec {
     pub(crate) node_name: Option<String>,
     pub(crate) priority: Option<i32>,
+    pub(crate) restart_policy: Option<String>,
     pub(crate) termination_grace_period_seconds: Option<i64>,
     #[serde(default)]
     pub(crate) init_containers: Vec<InitContainer>,
@@ -214,6 +216,10 @@ pub struct DeploymentSubset {
 #[resource(inherit = StatefulSet)]
 pub struct StatefulSetSubset {
     pub metadata: ObjectMeta,
+    #[serde(default)]
+    pub(crate) spec: WorkloadSpec<Template>,
+    #[serde(default)]
+    pub(crate) status: WorkloadStatus,
 }
 
 /// A StatefulSet, with the fields that determine how much quota its missing pods need.
@@ -229,6 +235,56 @@ pub struct StatefulSetPods {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub struct PodTemplate {
     pub spec: belay_objects::PodSpec,
+}
+
+/// A CronJob.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = CronJob)]
+pub struct CronJobSubset {
+    pub metadata: ObjectMeta,
+    spec: CronJobSpec,
+}
+
+#[derive(Deserialize, Clone, Debug)]
+#[serde(rename_all = "camelCase")]
+struct CronJobSpec {
+    job_template: JobTemplate,
+}
+
+#[derive(Deserialize, Clone, Debug)]
+struct JobTemplate {
+    spec: WorkloadSpec<JobPodTemplate>,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+#[serde(default)]
+struct JobPodTemplate {
+    metadata: ObjectMeta,
+    spec: PodSpec,
+}
+
+impl CronJobSubset {
+    /// Returns a pod from the template that has just started. No real pod or node has a colon in its name.
+    pub fn next_pod(&self, now: jiff::Timestamp) -> PodSubset {
+        let JobPodTemplate { metadata, spec } = self.spec.job_template.spec.template.clone();
+        PodSubset {
+            metadata: ObjectMeta {
+                namespace: self.metadata.namespace.clone(),
+                name: self
+                    .metadata
+                    .name
+                    .as_ref()
+                    .map(|name| format!("{name}:next")),
+                creation_timestamp: Some(Time(now)),
+                ..metadata
+            },
+            spec: PodSpec {
+                node_name: Some(":any".to_owned()),
+                ..spec
+            },
+            status: PodStatus::default(),
+        }
+    }
 }
 
 /// A Service.

@@ -220,6 +220,13 @@ pub struct MemberRule {
 pub struct MemberRules(Vec<(RuleSelector, Option<MemberRule>)>);
 
 impl MemberRules {
+    /// Returns whether any rule selects this pod.
+    pub fn selects(&self, namespace: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.0
+            .iter()
+            .any(|(selector, _)| selector.matches(namespace, labels))
+    }
+
     /// Returns the first rule that selects this pod of a StatefulSet, if it is a [`MemberRule`].
     pub fn find(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Option<&MemberRule> {
         // A pod that is derived from a manifest lacks the labels that its controller adds.

@@ -1,9 +1,12 @@
 //! Handover settings: the default policy and the limits of a surge (the replicas that a Scale handover adds).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use belay_busy_rules::MAX_BUSY_LIMIT;
 use belay_holds::handover::HandoverRules;
-use belay_holds::policy::{self, OnFailure, Settings};
+use belay_holds::hold::record::Unheld;
+use belay_holds::policy::{self, HANDOVER_ANNOTATION, OnFailure, Settings, Skipped};
 use belay_holds::view::{DeploymentView, WorkloadKind};
 use belay_resources as api;
 use jiff::SignedDuration;
@@ -11,7 +14,7 @@ use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
 use super::selector::StrictSelector;
-use super::{duration, to_signed};
+use super::{duration, optional_duration, to_signed};
 
 /// The minimum `abandonAfter`. A client can pause for minutes between its attempts, such as for the 3 minutes of Cluster
 /// Autoscaler's `--scale-down-delay-after-failure`. Its last request can be recorded up to 1 minute late
@@ -30,7 +33,7 @@ const ANSIBLE_MANAGER: &str = "OpenAPI-Generator";
 pub struct DefaultPolicy {
     /// The namespaces that the policy applies to, in addition to those that opt in with a label. `*` matches all.
     pub namespaces: Vec<String>,
-    /// The policy skips the Deployments that one of these selects.
+    /// The policy skips the workloads that one of these selects.
     pub exclude: Vec<Selector>,
     /// These also apply to workloads that opt in with an annotation.
     pub settings: Settings,
@@ -39,26 +42,66 @@ pub struct DefaultPolicy {
 impl DefaultPolicy {
     /// Returns whether the policy protects a workload that has not opted in. `has_label` is whether its namespace has.
     pub fn covers(&self, workload: &DeploymentView, has_label: bool) -> bool {
-        let matches_namespace = |name: &String| name == "*" || *name == workload.namespace;
         workload.kind == WorkloadKind::Deployment
-            && (has_label || self.namespaces.iter().any(matches_namespace))
+            && self.covers_namespace(&workload.namespace, has_label)
             && !self.excludes(workload)
     }
 
-    /// Returns whether one of the `exclude` selectors matches the labels of the workload and its pod template. Many charts label only pods.
+    /// Returns whether the policy applies in a namespace. `has_label` is whether the namespace has opted in.
+    pub fn covers_namespace(&self, namespace: &str, has_label: bool) -> bool {
+        has_label
+            || self
+                .namespaces
+                .iter()
+                .any(|name| name == "*" || name == namespace)
+    }
+
+    /// Returns whether one of the `exclude` selectors matches the labels of the workload and its pod template. Many charts
+    /// label only pods.
     pub fn excludes(&self, workload: &DeploymentView) -> bool {
+        self.excludes_labels(|| {
+            let mut labels = workload.pod_label_map();
+            labels.extend(workload.labels.clone());
+            labels
+        })
+    }
+
+    /// Returns whether one of the `exclude` selectors matches the labels, which are computed only if there is one.
+    pub fn excludes_labels(&self, labels: impl FnOnce() -> BTreeMap<String, String>) -> bool {
         if self.exclude.is_empty() {
             return false;
         }
-        let mut labels = workload.pod_label_map();
-        labels.extend(workload.labels.clone());
+        let labels = labels();
         self.exclude
             .iter()
             .any(|selector| selector.matches(&labels))
     }
+
+    /// Explains why a workload that has no policy does not get this one.
+    pub fn why_uncovered(&self, workload: &DeploymentView) -> Unheld {
+        let annotate = format!("annotate the workload with {HANDOVER_ANNOTATION}=Auto");
+        let (reason, advice) = if policy::is_opted_out(workload.handover.as_deref()) {
+            return Skipped::OptedOut.into();
+        } else if let Some(error) = policy::annotation_error(workload) {
+            ("InvalidOptIn", error)
+        } else if self.excludes(workload) {
+            return Skipped::Excluded.into();
+        } else if workload.kind == WorkloadKind::Deployment {
+            (
+                "NotOptedIn",
+                format!("set evictionHold.defaultPolicy.enabled, or {annotate}"),
+            )
+        } else {
+            (
+                "NotOptedIn",
+                format!("{annotate}; the default policy covers no Rollout"),
+            )
+        };
+        Unheld { reason, advice }
+    }
 }
 
-/// The policy for Deployments without a HandoverPolicy.
+/// The policy for jobs, StatefulSets, and Deployments without a HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DefaultPolicyConfig {
@@ -66,7 +109,7 @@ pub struct DefaultPolicyConfig {
     pub enabled: bool,
     /// Namespace names, or `*` for all. Empty also means all.
     pub namespaces: Vec<String>,
-    /// Selectors of the Deployments that the policy skips.
+    /// Selectors of the workloads that the policy skips.
     pub exclude: Vec<StrictSelector>,
     pub handover: api::HandoverMode,
     pub trigger: api::Trigger,
@@ -84,6 +127,9 @@ pub struct DefaultPolicyConfig {
     pub pre_stop_seconds: Option<u32>,
     /// The field managers whose cordon shows a client that does not retry a denied eviction.
     pub non_retrying_managers: Vec<String>,
+    /// How long a node's running jobs can delay its drain. 0 disables that rule. If unset, it depends on the client.
+    #[serde(deserialize_with = "optional_duration")]
+    pub job_wait: Option<Duration>,
 }
 
 impl Default for DefaultPolicyConfig {
@@ -101,6 +147,7 @@ impl Default for DefaultPolicyConfig {
             on_blocked: api::OnBlocked::Release,
             pre_stop_seconds: None,
             non_retrying_managers: vec![ANSIBLE_MANAGER.to_owned()],
+            job_wait: None,
         }
     }
 }
@@ -132,6 +179,14 @@ impl DefaultPolicyConfig {
             return Err(("evictionHold.defaultPolicy.preStopSeconds", problem));
         }
 
+        if self
+            .job_wait
+            .is_some_and(|wait| to_signed(wait) > MAX_BUSY_LIMIT)
+        {
+            let problem = format!("must be at most {}h", MAX_BUSY_LIMIT.as_hours());
+            return Err(("evictionHold.defaultPolicy.jobWait", problem));
+        }
+
         match self.exclusions() {
             Ok(_) => Ok(()),
             Err(problem) => Err(("evictionHold.defaultPolicy.exclude", problem)),
@@ -146,7 +201,7 @@ impl DefaultPolicyConfig {
             if let Some(mistake) = selector.mistakes(&field).into_iter().next() {
                 return Err(mistake);
             }
-            selectors.push(selector.compile(&field, "Deployment")?);
+            selectors.push(selector.compile(&field, "workload")?);
         }
         Ok(selectors)
     }
@@ -176,6 +231,7 @@ impl DefaultPolicyConfig {
                 on_blocked: self.on_blocked.into(),
                 pre_stop_seconds: self.pre_stop_seconds,
                 non_retrying_managers: self.non_retrying_managers.clone(),
+                job_wait: self.job_wait.map(to_signed),
                 disabled,
                 ..Settings::default()
             },

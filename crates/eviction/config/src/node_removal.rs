@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use belay_holds::node_removal::Signals;
 use jiff::SignedDuration;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
-use super::{duration, to_signed};
+use super::{duration, optional_duration, to_signed};
 
 /// The maximum `signalStability`. A drain would be over after this time.
 const MAX_STABILITY: Duration = Duration::from_mins(10);
@@ -41,12 +41,6 @@ pub struct Taint {
     /// How long an eviction can be held after the taint is observed. Set for nodes that terminate without waiting.
     #[serde(default, deserialize_with = "optional_duration")]
     pub notice: Option<Duration>,
-}
-
-fn optional_duration<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Duration>, D::Error> {
-    duration(deserializer).map(Some)
 }
 
 impl Default for NodeRemovalConfig {

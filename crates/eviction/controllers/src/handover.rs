@@ -522,7 +522,7 @@ impl Controller {
 
         for action in sequence {
             match action {
-                Action::UpdateHold { hold, status } => {
+                Action::UpdateHold { hold, status, .. } => {
                     self.record_hold_update(key, hold, status, now);
                 }
                 _ => log_action(key, action),

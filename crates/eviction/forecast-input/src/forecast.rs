@@ -15,6 +15,7 @@ mod handovers;
 mod holds;
 mod indexes;
 pub mod installation;
+mod jobs;
 mod load_balancers;
 pub(crate) mod manifests;
 mod members;
@@ -53,6 +54,7 @@ use self::drain_command::DrainCommand;
 use self::handovers::Handovers;
 use self::indexes::PodIndex;
 use self::installation::Installation;
+use self::jobs::Jobs;
 use self::members::Members;
 use self::pinned::PinnedPods;
 use self::resizes::Resizes;
@@ -110,6 +112,8 @@ impl ForecastInput {
 struct FactsBuilder<'a> {
     related: &'a Related,
     installation: Installation,
+    /// `None` for an outage.
+    client: Option<EvictionClient>,
     warnings: Vec<Warning>,
     defects: Defects,
 
@@ -130,6 +134,7 @@ struct FactsBuilder<'a> {
 
     // Holds and handovers.
     handovers: Handovers,
+    jobs: Jobs,
     members: Members,
     pinned: PinnedPods,
     /// The EvictionHolds of a drain that is in progress.
@@ -187,12 +192,14 @@ impl<'a> FactsBuilder<'a> {
             role_services: RoleServices::default(),
             karpenter_minor: None,
             handovers,
+            jobs: Jobs::new(&installation),
             members: Members::new(&installation),
             pinned: PinnedPods::default(),
             active_holds: Vec::new(),
             drain_command: is_drain_command.then(DrainCommand::default),
             resizes: Resizes::default(),
             finalizing: Vec::new(),
+            client,
             installation,
         };
         if let Some(client) = client
@@ -309,6 +316,7 @@ impl<'a> FactsBuilder<'a> {
             self.pinned.add_pod(pod, index);
         }
         if self.installation.is_present() {
+            self.jobs.add_pod(pod, index);
             self.members.add_pod(pod, index, workload);
         }
         if let Some(drain_command) = &mut self.drain_command {
@@ -372,7 +380,14 @@ impl<'a> FactsBuilder<'a> {
         let is_client_ignored = evictor_matches(ignored_evictors, &installation.evictor);
         if installation.is_present() && !is_client_ignored {
             busy::apply_verdicts(header, installation, &mut facts);
-            self.members.apply(installation, now, &mut facts);
+            self.members
+                .apply(installation, &self.handovers, now, &mut facts);
+            if let Some(client) = self.client
+                && !client.strategy.is_drain_command
+            {
+                self.jobs
+                    .apply(installation, client.evictor, now, &mut facts);
+            }
         }
 
         // These steps read or overwrite the decisions above.

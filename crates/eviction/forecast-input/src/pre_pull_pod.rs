@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Marks a pre-pull pod. The value identifies its run.
-pub const PRE_PULL_LABEL: &str = "belay.dev/pre-pull";
+pub use belay_kube_rules::labels::PRE_PULL as PRE_PULL_LABEL;
 
 /// The start of a pre-pull pod's name.
 pub const NAME_PREFIX: &str = "belay-pre-pull-";

@@ -237,7 +237,7 @@ pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
     } else {
         "Use `belay drain`, or set Belay's Helm values busyHints.enabled: true and busyHints.presets: [statefulsets]. \
          The preset must include this namespace, which cannot be an excluded one, and no earlier rule may select the \
-         pods. Keep a PodDisruptionBudget with maxUnavailable: 1."
+         pods."
     })
 }
 
@@ -249,6 +249,14 @@ pub(crate) fn job_interrupted(inventory: &Inventory<'_>, index: usize, is_outage
         return comment("If the work needs more time, raise --timeout.");
     }
 
+    if let Some(wait) = inventory.job_wait(index) {
+        return comment(&format!(
+            "Belay's default policy prevents this if the pod ends within {}. If the work needs longer, raise \
+             evictionHold.defaultPolicy.jobWait, or wait for it before the drain.",
+            format_duration(wait.into())
+        ));
+    }
+
     let has_busy_rule = inventory
         .members(index)
         .iter()
@@ -256,7 +264,7 @@ pub(crate) fn job_interrupted(inventory: &Inventory<'_>, index: usize, is_outage
     comment(if has_busy_rule {
         "Wait for the work before the drain, because the busy rule's hold does not prevent this."
     } else if inventory.workloads[index].kind == WorkloadKind::Job {
-        "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs."
+        "Wait for the Job before the drain, or protect its pods with Belay's default policy or the busy rule preset jobs."
     } else {
         "Wait for the run before the drain, or protect its pods with a busy rule."
     })

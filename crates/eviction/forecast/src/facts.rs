@@ -143,6 +143,8 @@ pub struct Workload {
     pub opt_in: Option<HandoverFacts>,
     /// Set if the webhook does not hold the workload's pods, but would if the default policy were enabled.
     pub default_policy: Option<HandoverFacts>,
+    /// Only a writable volume keeps the default policy from handing the pod over.
+    pub needs_read_only_mount: bool,
     /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
     /// for a Deployment that has an `opt_in`.
     pub drain_command: Option<Result<HandoverFacts, String>>,
@@ -350,6 +352,10 @@ pub struct PodFacts {
     pub has_foreign_safe_to_evict: bool,
     /// Set if a busy rule holds the pod, and its replacements, while another member of its StatefulSet is not available.
     pub member_hold: Option<BusyHold>,
+    /// Set if the default policy keeps the majority of the pod's StatefulSet, unless it has a budget: the hold's timeout.
+    pub majority_limit_seconds: Option<u32>,
+    /// Set if the default policy holds the pod's running job: how long the jobs of its node can delay the drain.
+    pub job_wait_seconds: Option<u32>,
     /// How long the pod has been ready, or not ready. Set only for a StatefulSet's pod whose input shows the time.
     pub readiness_age_seconds: Option<u32>,
     /// No other node matches the selectors of the pod and of its volumes.

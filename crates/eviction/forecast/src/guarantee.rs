@@ -21,6 +21,8 @@ enum Guard {
     Handover,
     /// This budget limits how many of its pods are evicted together.
     Budget(BudgetIndex),
+    /// The default policy keeps this many members available.
+    Majority(u32),
 }
 
 /// What drains can do to one workload.
@@ -142,6 +144,7 @@ impl Guarantees<'_> {
             pods: Vec::new(),
         };
         let mut evictions_left: BTreeMap<BudgetIndex, u32> = BTreeMap::new();
+        let mut kept_members = 0;
 
         for &pod in inventory.members(workload) {
             let is_ready = inventory.is_healthy(pod);
@@ -168,9 +171,15 @@ impl Guarantees<'_> {
                         evictions => *evictions -= 1,
                     }
                 }
+                Some(Guard::Majority(required)) => {
+                    kept_members = required;
+                    exposure.pods.push(pod);
+                }
                 None => exposure.pods.push(pod),
             }
         }
+
+        exposure.fewest = exposure.fewest.max(kept_members);
 
         (!exposure.pods.is_empty()).then_some(exposure)
     }
@@ -201,8 +210,24 @@ impl Guarantees<'_> {
             _ if self.is_handed_over(pod) => Some(Guard::Handover),
             [budget] if never_opens(budget) => blocks(),
             [budget] => Some(Guard::Budget(budget)),
-            [] => None,
+            [] => self.kept_members(pod).map(Guard::Majority),
         }
+    }
+
+    /// Returns how many members the default policy keeps available. It does not wait for a member that cannot recover.
+    fn kept_members(&self, pod: PodIndex) -> Option<u32> {
+        let inventory = self.inventory;
+        let recovers = |member: &PodIndex| {
+            inventory.becomes_ready(*member)
+                && inventory.required_members(*member).is_some()
+                && inventory.hold_covers_recovery(*member)
+        };
+        let required = inventory.required_members(pod)?;
+        inventory
+            .members(inventory.pod(pod).workload)
+            .iter()
+            .all(recovers)
+            .then_some(required)
     }
 
     /// Returns how much of the client's timeout it takes to replace the pod.

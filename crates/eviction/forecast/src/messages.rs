@@ -257,10 +257,15 @@ pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -
     )
 }
 
-pub(crate) fn recovery_outlasts(rule: &str, timeout: u64) -> String {
+/// `rule` is `None` for the default policy.
+pub(crate) fn recovery_outlasts(rule: Option<&str>, timeout: u64) -> String {
+    let holder = rule.map_or_else(
+        || "The default policy".to_owned(),
+        |rule| format!("Busy rule {rule}"),
+    );
     format!(
-        "Busy rule {rule} holds the pod until the StatefulSet's other pods are available. That is expected to take \
-         longer than the eviction client's timeout of {}.",
+        "{holder} holds the pod until the StatefulSet's other pods are available. That is expected to take longer \
+         than the eviction client's timeout of {}.",
         format_duration(timeout)
     )
 }
@@ -273,7 +278,12 @@ pub(crate) fn min_ready_ignored(workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn job_interrupted(workload: &Workload, is_drain_command: bool) -> String {
+/// `wait` is for how many seconds the default policy can hold the pod.
+pub(crate) fn job_interrupted(
+    workload: &Workload,
+    is_drain_command: bool,
+    wait: Option<u32>,
+) -> String {
     let consequence = match workload.kind {
         WorkloadKind::Job if is_drain_command => {
             "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
@@ -287,9 +297,14 @@ pub(crate) fn job_interrupted(workload: &Workload, is_drain_command: bool) -> St
     };
     let interruption = if is_drain_command {
         "Belay waits up to --timeout for the running pod to finish, and interrupts it only if this finding is accepted. \
-         An interrupted pod loses its work"
+         An interrupted pod loses its work".to_owned()
+    } else if let Some(wait) = wait {
+        format!(
+            "Belay holds the running pod for up to {}. Its work is lost only if it needs longer",
+            format_duration(wait.into())
+        )
     } else {
-        "A running pod is terminated, and its work is lost"
+        "A running pod is terminated, and its work is lost".to_owned()
     };
     format!("{interruption}. {consequence}.")
 }

@@ -100,7 +100,7 @@ pub struct LongestWait {
     pub pod: String,
     /// Seconds from the start of the drain until the pod's grace period ends.
     pub seconds: u64,
-    /// The busy rule that is assumed to hold the pod until its deadline. Omitted if there is none.
+    /// The busy rule that is assumed to hold the pod until its deadline, or `defaultPolicy`. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub busy_rule: Option<String>,
 }

@@ -23,6 +23,15 @@ pub enum Action {
         hold: ObjectRef,
         /// The complete new status.
         status: HoldStatus,
+        /// The hold's `spec.requestedAt`, from which its status shows how long the pod was held.
+        requested_at: Timestamp,
+    },
+    /// Create the completed and archived EvictionHold of an eviction that was not held. If one exists from an earlier
+    /// drain or a failed attempt, replace its status.
+    RecordEviction {
+        namespace: String,
+        spec: HoldSpec,
+        status: HoldStatus,
     },
     /// Delete an EvictionHold whose history TTL has expired, or whose eviction is no longer wanted.
     DeleteHold { hold: ObjectRef },
@@ -130,6 +139,7 @@ impl Action {
         Self::UpdateHold {
             hold: hold.object(),
             status,
+            requested_at: hold.spec.requested_at,
         }
     }
 

@@ -13,7 +13,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::policy::Unsupported;
+use crate::policy::{Skipped, Unsupported};
 use crate::view::TemplateView;
 use crate::view::hold::HoldSpec;
 
@@ -135,11 +135,15 @@ pub enum Allowed {
     IgnoredCordon(Box<str>),
     /// The workload's current state does not support a handover.
     Unsupported(Unsupported, String),
+    /// The default policy does not hold this job, or this member of a StatefulSet.
+    Skipped(Skipped, String),
     /// The default policy holds evictions only on a node with a removal signal, such as a cordon.
     NoRemovalSignal,
-    /// Under the default policy, a PodDisruptionBudget already protects the workload's last pod, and sets the pace.
+    /// Under the default policy, a PodDisruptionBudget already protects the Deployment's last pod or the StatefulSet, and
+    /// sets the pace.
     LeftToBudget,
-    /// Under the default policy, the workload has an available pod on a node without a removal signal.
+    /// Under the default policy, the Deployment has an available pod on a node without a removal signal, or the
+    /// StatefulSet has a majority on such nodes.
     OtherPodAvailable,
     /// Under the default policy, every node is cordoned, and no autoscaler is expected to add one.
     ///
@@ -196,6 +200,7 @@ impl Allowed {
             Self::NotProtected | Self::InvalidOptIn(_) => "NotProtected",
             Self::IgnoredEvictor | Self::IgnoredCordon(_) => "IgnoredEvictor",
             Self::Unsupported(why, _) => why.reason(),
+            Self::Skipped(why, _) => why.reason(),
             Self::NoRemovalSignal => "NoRemovalSignal",
             Self::LeftToBudget => "LeftToBudget",
             Self::OtherPodAvailable => "OtherPodAvailable",
@@ -224,9 +229,10 @@ impl Allowed {
                 Answer::Hold(held) => Some(held.dry_run_explanation()),
                 Answer::Allow(allowed) => allowed.dry_run_explanation(),
             },
-            Self::Unsupported(why, _) => Some(format!(
+            Self::Skipped(why, _) if !why.needs_warning() => None,
+            Self::Unsupported(..) | Self::Skipped(..) => Some(format!(
                 "not protected ({}): {}",
-                why.reason(),
+                self.reason(),
                 self.why_unprotected()?
             )),
             _ => self.why_unprotected(),
@@ -249,9 +255,12 @@ impl Allowed {
 
     /// Explains why the eviction is allowed although the pod's protection did not apply or has failed. Returns `None`
     /// if the user needs no warning, as after a successful handover.
-    pub(crate) fn why_unprotected(&self) -> Option<String> {
+    pub fn why_unprotected(&self) -> Option<String> {
         let why = match self {
             Self::Unsupported(why, workload) => {
+                return Some(format!("{workload}: {}", why.advice()));
+            }
+            Self::Skipped(why, workload) => {
                 return Some(format!("{workload}: {}", why.advice()));
             }
             Self::InvalidOptIn(why) | Self::ExcludedOptIn(why) | Self::ReleasedUnreplaced(why) => {

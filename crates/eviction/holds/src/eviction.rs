@@ -42,6 +42,19 @@ pub struct EvictionOutcome {
     pub is_counted: bool,
 }
 
+/// Returns whether the policy's response replaces the rule's reason to allow the eviction.
+fn overrides(by_policy: &Answer, by_rule: &Allowed) -> bool {
+    match by_policy {
+        Answer::Allow(Allowed::NotProtected) => false,
+        // A job can run without being ready, so the user still needs to know why it is interrupted.
+        Answer::Allow(Allowed::NotReady | Allowed::Pending) => !matches!(
+            by_rule,
+            Allowed::Skipped(..) | Allowed::DeadlinePassed | Allowed::ReleasedUnreplaced(_)
+        ),
+        _ => true,
+    }
+}
+
 /// Combines the busy rule's result with the policy's decision. `by_policy` is called only if the rule does not decide
 /// the eviction, and must return `None` if handovers are disabled.
 pub fn decide(
@@ -58,6 +71,7 @@ pub fn decide(
         }
         // The rule fails open, but the policy can still hold the pod.
         BusyRuleResult::NotSynced => Allowed::NotSynced,
+        BusyRuleResult::Evaluated(Step::Pass(PassReason::Exempt(reason))) => reason,
         BusyRuleResult::Evaluated(Step::Pass(
             PassReason::Idle | PassReason::Recovered | PassReason::NotStarted,
         )) => Allowed::Idle,
@@ -79,7 +93,7 @@ pub fn decide(
     let policy_decision = by_policy();
     let is_counted = policy_decision.is_some() || reason_without_policy != Allowed::NotProtected;
     let (answer, record) = match policy_decision {
-        Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => {
+        Some(decision) if overrides(&decision.answer, &reason_without_policy) => {
             (decision.answer, decision.record)
         }
         _ => (Answer::Allow(reason_without_policy), None),

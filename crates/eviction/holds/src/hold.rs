@@ -9,6 +9,7 @@
 //! so setting the clock back cannot extend a hold. A clock that jumps forward releases the hold early, or starts a new
 //! drain.
 
+pub mod record;
 pub mod stale_cache;
 #[cfg(test)]
 mod tests;
@@ -82,8 +83,8 @@ impl Rules {
         self.ignore_restarters && evictors::recognize(user).is_some_and(|evictor| evictor.restarts)
     }
 
-    /// Returns whether the configuration exempts the evictions of `user` from handovers.
-    pub(crate) fn ignores_evictor(&self, user: &str) -> bool {
+    /// Returns whether the configuration exempts the evictions of `user` from handovers and the default policy.
+    pub fn ignores_evictor(&self, user: &str) -> bool {
         policy::evictor_matches(&self.ignore_evictors, user) || self.ignores_restarter(user)
     }
 

@@ -5,8 +5,8 @@
 //! sends all evictions concurrently, so a pod that Belay *would* hold counts too, for [`COMPONENT_WAIT`]. A client that
 //! evicts one pod at a time does not request that eviction until the pinned pod is gone.
 //!
-//! Nothing is stored in the API. The other holds have durable deadlines, and this hold ends at most one grace period
-//! after them.
+//! The EvictionHold of a pinned pod is only a record. The other holds have durable deadlines, and this hold ends at most
+//! one grace period after them.
 //!
 //! # Held evictions
 //!
@@ -25,7 +25,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::eviction::busy::{PassReason, Step};
+use crate::eviction::busy::{AWAITING_TURN, PassReason, Step};
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
 use crate::evictors;
 use crate::hold::{self, Facts, Request, Rules};
@@ -33,8 +33,12 @@ use crate::node_removal::{NodeRemoval, client_deadline};
 use crate::order::{Activity, Cause, ClientOrder, LastPod};
 use crate::policy::Unsupported;
 use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, earlier, later};
+use crate::view::hold::{HoldReason, HoldSpec};
 use crate::view::{PodView, Strategy};
 use belay_kube_rules::Moment;
+
+/// The reason of the denials of a pod that is known to be pinned, and of its EvictionHold.
+pub const PINNED_POD_LAST: &str = "PinnedPodLast";
 
 /// How many requests a replica denies while it reads a pod's placement. Most such pods are not pinned.
 const MAX_UNREAD_DENIALS: u8 = 2;
@@ -54,7 +58,9 @@ impl AwaitedNeighbor {
         let held = outcome.answer.held()?;
         let pod = facts.victim?;
 
-        let cause = if outcome.is_decided_by_rule {
+        let cause = if outcome.is_decided_by_rule && held.reason == AWAITING_TURN {
+            Cause::Turn
+        } else if outcome.is_decided_by_rule {
             Cause::Busy
         } else if strategy(facts) == Some(Strategy::Recreate) {
             Cause::Recreate
@@ -110,7 +116,8 @@ pub fn candidate(
     now: Moment,
 ) -> Option<LastPod> {
     let can_become_busy = match by_rule {
-        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => {
+        BusyRuleResult::NoRule
+        | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered | PassReason::Exempt(_))) => {
             false
         }
         BusyRuleResult::Evaluated(Step::Pass(_)) => true,
@@ -189,6 +196,14 @@ pub struct PinnedHoldState {
 }
 
 impl PinnedHoldState {
+    /// Returns the EvictionHold that records a denial, or `None` if the pod is not known to be pinned.
+    pub fn record(&self, request: &Request<'_>, pod: &PodView, held: &Held) -> Option<HoldSpec> {
+        (held.reason == PINNED_POD_LAST).then(|| HoldSpec {
+            evictor: request.evictor.to_owned(),
+            ..HoldSpec::for_pod(HoldReason::Pinned, pod, self.first.wall, held.deadline)
+        })
+    }
+
     /// Returns the state after a request. State from an earlier drain is ignored.
     fn updated(
         previous: Option<Self>,
@@ -309,7 +324,7 @@ fn denial(
             "the node's other pods may need this DaemonSet pod",
         )
     } else {
-        ("PinnedPodLast", "the pod can run only on this node")
+        (PINNED_POD_LAST, "the pod can run only on this node")
     };
     let message = format!(
         "{why}, so it is evicted last; {}",
@@ -320,7 +335,7 @@ fn denial(
 
 fn describe(awaited: &AwaitedNeighbor, others: usize) -> String {
     let event = match awaited.activity {
-        Activity::Queued(_) => "eviction",
+        Activity::Queued(_) | Activity::Held(Cause::Turn) => "eviction",
         Activity::Held(Cause::Handover) => "handover",
         Activity::Held(Cause::Recreate) => "restart",
         Activity::Held(Cause::Busy) => "job",

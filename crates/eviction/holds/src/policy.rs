@@ -7,6 +7,7 @@
 mod auto;
 mod budget;
 mod settings;
+mod skipped;
 mod support;
 mod unsupported;
 
@@ -17,6 +18,7 @@ pub use self::settings::{
     DEFAULT_SURGE_REPLICAS, MAX_MIN_READY_SECONDS, OnBlocked, OnFailure, Settings, Trigger,
     evictor_matches,
 };
+pub use self::skipped::Skipped;
 pub use self::support::{check_extra_pod, check_second_copy, check_unassisted_detach, supported};
 pub use self::unsupported::Unsupported;
 pub use crate::view::hold::Mode;
@@ -164,6 +166,11 @@ pub fn is_opted_in(annotation: Option<&str>) -> bool {
     )
 }
 
+/// Returns whether the handover annotation is `Off`, or has an invalid value, such as `false`, that can be a mistyped `Off`.
+pub fn may_be_opted_out(annotation: Option<&str>) -> bool {
+    annotation.is_some() && !is_opted_in(annotation)
+}
+
 /// Returns whether the value of the handover annotation allows detaching a pod.
 fn allows_detach(annotation: Option<&str>) -> bool {
     matches!(
@@ -214,7 +221,8 @@ pub fn stateful_set_annotation_error(name: &str, annotation: &str) -> Option<Str
     }
     Some(format!(
         "StatefulSet {name} has {HANDOVER_ANNOTATION}, but handovers do not support StatefulSets: a replacement \
-         pod cannot start until the old pod is deleted; use a PodDisruptionBudget if it has several replicas"
+         pod cannot start until the old pod is deleted; if it has several replicas, use the default policy or a \
+         PodDisruptionBudget"
     ))
 }
 

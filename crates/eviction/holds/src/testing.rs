@@ -101,6 +101,9 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         startup: crate::view::Startup::Unknown,
         unready_since: None,
         has_busy_hints: false,
+        owner: None,
+        job: None,
+        is_opted_out: false,
         is_busy: false,
         scale_down_mark: ScaleDownMark::Free,
         created_at: jiff::Timestamp::UNIX_EPOCH,
@@ -447,7 +450,7 @@ impl Scene {
         let mut others = Vec::new();
         for action in plan.sequences.into_iter().flatten() {
             match action {
-                Action::UpdateHold { hold, status } => {
+                Action::UpdateHold { hold, status, .. } => {
                     self.holds
                         .iter_mut()
                         .find(|it| it.uid == hold.uid)
@@ -568,9 +571,10 @@ pub(crate) fn record() -> HandoverRecord {
 /// workload's.
 pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
     let describe_action = |action: &Action| match action {
-        Action::UpdateHold { hold, status } => {
+        Action::UpdateHold { hold, status, .. } => {
             format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason)
         }
+        Action::RecordEviction { spec, .. } => format!("{}: record", spec.victim_name),
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
         Action::ArchiveHold { hold, .. } => format!("{}: archive", hold.name),
         Action::PatchTemplate { slot, records, .. } => {

@@ -8,6 +8,7 @@ pub mod cost;
 mod do_not_disrupt;
 pub mod handover;
 pub mod hold;
+mod job;
 mod node;
 mod shutdown;
 mod startup;
@@ -25,10 +26,11 @@ use jiff::{SignedDuration, Timestamp};
 pub use self::cost::ScaleDownMark;
 pub use self::do_not_disrupt::{DoNotDisruptMark, DoNotDisruptValue};
 use self::handover::HandoverRecord;
-use self::hold::HoldView;
+use self::hold::{HoldView, WorkloadRef};
+pub use self::job::{Job, JobKind, PackedLabels, RunningJob};
 pub use self::node::{NodeTraits, NodeView, Preemption};
 pub use self::shutdown::Shutdown;
-pub use self::startup::{Starting, Startup};
+pub use self::startup::{Starting, Startup, expected_startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
 use crate::time::later;
@@ -45,6 +47,12 @@ pub struct PodView {
     pub node: Option<Arc<str>>,
     /// UID of the ReplicaSet that controls the pod, or that Belay detached it from. `None` for any other kind of owner.
     pub replica_set: Option<Arc<str>>,
+    /// The pod's controller, unless that is a ReplicaSet, a DaemonSet or a Node, or the pod's job has ended.
+    pub owner: Option<Arc<WorkloadRef>>,
+    /// Set if the pod has a node, and its `restartPolicy` lets it end.
+    pub job: Option<Job>,
+    /// The pod's own annotation `belay.dev/handover` is `Off`, or has an invalid value that can be a mistyped `Off`.
+    pub is_opted_out: bool,
     /// `metadata.creationTimestamp`.
     pub created_at: Timestamp,
     /// Label `pod-template-hash`, which a Deployment's ReplicaSets put on their pods.
@@ -112,6 +120,36 @@ impl PodView {
     /// Returns whether the pod is neither terminating nor finished.
     pub fn is_active(&self) -> bool {
         !self.terminating && !self.is_finished()
+    }
+
+    /// Returns whether the pod runs a job, or is about to.
+    pub fn has_running_job(&self) -> bool {
+        matches!(self.job, Some(Job::Running(_)))
+    }
+
+    /// Returns whether the pod is ready, and is not leaving.
+    pub fn is_serving(&self) -> bool {
+        self.is_active() && self.ready_since.is_some() && !self.shutdown.is_evicted
+    }
+
+    /// Returns whether the pod runs a job, or is a member of a StatefulSet.
+    pub fn is_job_or_member(&self) -> bool {
+        self.has_running_job() || self.stateful_set().is_some()
+    }
+
+    /// Returns the StatefulSet that controls the pod.
+    pub fn stateful_set(&self) -> Option<&WorkloadRef> {
+        self.owner
+            .as_deref()
+            .filter(|owner| owner.is_stateful_set())
+    }
+
+    /// Returns the kind, namespace and name of [`Self::owner`], or otherwise of the pod, for messages.
+    pub fn workload_title(&self) -> String {
+        match &self.owner {
+            Some(owner) => format!("{} {}/{}", owner.kind, self.namespace, owner.name),
+            None => format!("Pod {}/{}", self.namespace, self.name),
+        }
     }
 
     /// Returns whether Belay detached the pod from its ReplicaSet.

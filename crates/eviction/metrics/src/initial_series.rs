@@ -20,7 +20,11 @@ const HANDOVER_OUTCOMES: [HoldOutcome; 7] = [
 ];
 
 /// The outcomes of Busy and Retire holds.
-const BUSY_OUTCOMES: [HoldOutcome; 5] = [
+const BUSY_OUTCOMES: [HoldOutcome; 9] = [
+    HoldOutcome::MajorityKept,
+    HoldOutcome::EvictedLast,
+    HoldOutcome::Unprotected,
+    HoldOutcome::Failed,
     HoldOutcome::JobEnded,
     HoldOutcome::Retired,
     HoldOutcome::NotNeeded,

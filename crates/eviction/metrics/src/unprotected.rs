@@ -1,4 +1,4 @@
-//! Metrics for protected pods that left without their handover, and for policies that report `Protected: False`.
+//! Metrics for pods that left unprotected, and for policies that report `Protected: False`.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,15 @@ impl Unprotected {
         let evictions: Family<OutcomeLabel, Counter> = register(
             registry,
             "unprotected_evictions",
-            "Number of protected, ready pods that left without their handover, by outcome: that of the failed handover \
-             (Expired, Failed or Reverted), Skipped if a hold could not have succeeded, or Bypassed if \
-             the webhook did not deny the eviction",
+            "Number of pods that left unprotected, by outcome: that of the failed handover (Expired, Failed or Reverted), \
+             Skipped if a hold could not have succeeded, Bypassed if the webhook did not deny the eviction, or \
+             Unprotected for any other eviction that took a workload down, took its majority or killed a job",
         );
         let failures = [
             HoldOutcome::Expired,
             HoldOutcome::Failed,
             HoldOutcome::Reverted,
+            HoldOutcome::Unprotected,
         ]
         .map(HoldOutcome::as_str);
         for outcome in failures.into_iter().chain([SKIPPED, BYPASSED]) {
@@ -57,7 +58,7 @@ impl Unprotected {
 }
 
 impl Metrics {
-    /// Counts a protected pod that left without its handover.
+    /// Counts a pod that left unprotected.
     pub fn unprotected_eviction(&self, outcome: &'static str) {
         self.unprotected
             .evictions

@@ -1,7 +1,7 @@
 //! The `EvictionHold` resource, which records one held eviction.
 //!
-//! The default `kubectl get` columns show which pod waits on which node, for what, and until when. The wide output
-//! ends with the message, because its length varies most.
+//! The default `kubectl get` columns show which pod waits on which node, for what and until when, and then how its hold
+//! ended. The wide output ends with the message, because its length varies most.
 //!
 //! Only Belay writes this resource. The spec is immutable, so the deadline survives restarts.
 
@@ -24,15 +24,19 @@ use serde::{Deserialize, Serialize};
     status = "EvictionHoldStatus",
     derive = "PartialEq",
     doc = "EvictionHold records that Belay is delaying the eviction of a pod, what it is waiting for, and the deadline. \
-           While a pod is held, Belay denies its eviction with HTTP 429, which eviction clients retry. Belay creates, \
+           While a pod is held, Belay denies its eviction with HTTP 429, which eviction clients retry. An eviction that \
+           was not held gets a completed EvictionHold if it took a workload down or killed a job. Belay creates, \
            updates and deletes EvictionHolds automatically.",
     selectable = ".spec.victim.name",
     selectable = ".spec.victim.node",
     selectable = ".status.phase",
+    selectable = ".status.outcome",
     printcolumn(name = "Pod", type_ = "string", json_path = ".spec.victim.name"),
     printcolumn(name = "Node", type_ = "string", json_path = ".spec.victim.node"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "Outcome", type_ = "string", json_path = ".status.outcome"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason"),
+    printcolumn(name = "Held", type_ = "string", json_path = ".status.heldFor"),
     // A column shows the first result, so status.deadline overrides spec.deadline. The path must start with a dot, and
     // only `..` can precede a union at the root. A date column would show a future time as <invalid>.
     printcolumn(name = "Deadline", type_ = "string", json_path = "..['status','spec'].deadline"),
@@ -47,13 +51,14 @@ use serde::{Deserialize, Serialize};
 pub struct EvictionHoldSpec {
     /// The pod whose eviction is held. It is in the same namespace as the EvictionHold.
     pub victim: Victim,
-    /// The object that the held pod belongs to: its Deployment or Rollout for a handover, or the owner that its busy
-    /// rule reads. Unset if the pod has no such object.
+    /// The object that the held pod belongs to: its Deployment or Rollout, the owner that its busy rule reads, or
+    /// its controller. Unset if the pod has no such object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload: Option<Workload>,
     /// Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
-    /// waiting for the pod's job to finish. Retire: the pod is idle, and Belay is deleting its owner so that the pod
-    /// shuts down without accepting another job.
+    /// waiting for the pod's job to finish, or for the other members of its StatefulSet. Retire: the pod is idle, and
+    /// Belay is deleting its owner so that the pod shuts down without accepting another job. Pinned: the pod can run only
+    /// on its node, and waits for the node's other pods.
     pub reason: HoldReason,
     /// User name of the client that first requested the eviction. Unset if it is unknown or no client requested one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,6 +134,8 @@ pub enum HoldReason {
     Busy,
     /// The pod is idle, and Belay is deleting its owner.
     Retire,
+    /// The pod can run only on its node, and waits for the node's other pods.
+    Pinned,
 }
 
 /// The progress of the hold and, after its release, the outcome.
@@ -139,7 +146,8 @@ pub struct EvictionHoldStatus {
     /// Current phase of the hold. Unset until the controller first processes the hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<HoldPhase>,
-    /// CamelCase identifier for what the hold is waiting for. After the hold is released, it equals status.outcome.
+    /// CamelCase identifier for what the hold is waiting for. After the hold is released, it equals status.outcome,
+    /// or shows why the pod was not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Human-readable explanation of what the hold is waiting for or how it ended.
@@ -179,6 +187,9 @@ pub struct EvictionHoldStatus {
     /// Time when the hold was released and Belay started to allow the pod's eviction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub released_at: Option<Time>,
+    /// Time from spec.requestedAt to status.releasedAt, such as 1m12s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_for: Option<String>,
     /// Time when the hold reached the Completed phase, usually because the pod no longer exists and its workload is
     /// fully available again. Belay deletes the EvictionHold after evictionHold.historyTTL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -213,6 +224,9 @@ pub enum HoldPhase {
 /// not help, because the replacement was rejected or unschedulable, or the rollout failed.
 /// Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
 /// new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
+/// MajorityKept: enough other members of the StatefulSet were available. EvictedLast: the pod can run only on its node,
+/// and was evicted after the node's held pods. Unprotected: the eviction took a workload down or killed a job, for the
+/// reason in status.reason.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 pub enum HoldOutcome {
     /// A replacement pod is available, or a rollout is replacing the pod.
@@ -233,6 +247,12 @@ pub enum HoldOutcome {
     JobEnded,
     /// The idle pod was removed through its owner.
     Retired,
+    /// Enough other members of the StatefulSet were available.
+    MajorityKept,
+    /// The pod can run only on its node, and was evicted after the node's held pods.
+    EvictedLast,
+    /// The eviction took a workload down or killed a job.
+    Unprotected,
 }
 
 impl EvictionHold {
@@ -255,6 +275,7 @@ impl EvictionHold {
             decided::HoldReason::Handover => HoldReason::Handover,
             decided::HoldReason::Busy => HoldReason::Busy,
             decided::HoldReason::Retire => HoldReason::Retire,
+            decided::HoldReason::Pinned => HoldReason::Pinned,
         };
         let trigger = match spec.trigger {
             decided::HoldTrigger::Eviction => HoldTrigger::Eviction,

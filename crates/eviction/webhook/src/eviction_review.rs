@@ -65,12 +65,23 @@ impl<'a> EvictionReview<'a> {
     }
 
     pub(super) fn busy_rule_check(self, live: Option<&'a LiveReader>) -> BusyRuleCheck<'a> {
+        let now = self.now().wall;
+        // `kubectl drain --dry-run=server` does not cordon the node.
+        let assumes_drain = self.request.dry_run;
+        let default = if self.handlers.is_synced() {
+            self.settings
+                .default_scope(self.request.namespace, assumes_drain, now)
+        } else {
+            None
+        };
+
         BusyRuleCheck {
             index: &self.handlers.index,
             health: &self.handlers.rule_health,
             live,
             rules: &self.settings.rules,
-            now: self.now().wall,
+            default,
+            now,
         }
     }
 }

@@ -16,6 +16,7 @@ use belay_holds::node_removal::NodeRemoval;
 use belay_holds::order::{ClientOrder, LastPod, Neighbor};
 use belay_holds::pinned::{self, AwaitedNeighbor, PinnedPod};
 use belay_holds::view::PodView;
+use belay_holds::view::hold::{HoldSpec, WorkloadRef};
 
 use super::eviction_review::{Entry, EvictionReview};
 use super::memory::PinnedState;
@@ -272,7 +273,18 @@ impl PinnedCheck<'_> {
         }
     }
 
-    /// Decides the hold, and stores the resulting state unless the request is a dry run.
+    /// Adds the pod's Deployment to its hold.
+    fn with_workload(&self, mut spec: HoldSpec) -> HoldSpec {
+        let hold::Request {
+            namespace, name, ..
+        } = self.review.request;
+        if let Some(deployment) = self.review.handlers.index.workload_of_pod(namespace, name) {
+            spec.workload = WorkloadRef::from_view(&deployment);
+        }
+        spec
+    }
+
+    /// Decides the hold. Stores the resulting state, and queues an EvictionHold, unless the request is a dry run.
     fn decide(
         &self,
         pinned_pod: &PinnedPod<'_>,
@@ -297,14 +309,26 @@ impl PinnedCheck<'_> {
                 decision = pinned::limit_to_read(pod, decision, is_counted, now);
             }
             state.memory = Some(decision.memory);
-            decision.held
+            decision
         };
 
-        if self.review.request.dry_run {
-            decide(&mut self.states.get(&pod.uid))
-        } else {
-            self.states.update(&pod.uid, decide)
+        let EvictionReview {
+            handlers, request, ..
+        } = self.review;
+        if request.dry_run {
+            return decide(&mut self.states.get(&pod.uid)).held;
         }
+
+        let decision = self.states.update(&pod.uid, decide);
+        let held = decision.held?;
+        if let Some(spec) = decision.memory.record(request, pod, &held)
+            && !handlers.index.has_pinned_hold(pod)
+        {
+            handlers
+                .recorder
+                .record(request.namespace, None, self.with_workload(spec));
+        }
+        Some(held)
     }
 }
 

@@ -100,7 +100,15 @@ pub(super) async fn hold_for_unseen_signal(
     else {
         return Ok(None);
     };
-    match (hold_briefly(review, &unseen.pod, BY_POLICY), unseen.problem) {
+    // A job can run without being ready.
+    let protection = PodProtection {
+        unready: unseen.pod.has_running_job(),
+        ..BY_POLICY
+    };
+    match (
+        hold_briefly(review, &unseen.pod, protection),
+        unseen.problem,
+    ) {
         (None, Some(problem)) => Err(report_failure(request, "pod's node", &problem)),
         (held, _) => Ok(held),
     }

@@ -4,10 +4,10 @@ use belay_holds::history::ARCHIVED_LABEL;
 use belay_holds::view::ObjectRef;
 use belay_holds::view::hold::{HoldSpec, HoldStatus, Mode, Outcome};
 use belay_kube_rules::api_versions::BELAY_V1ALPHA1;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::api::{Patch, PostParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
 use belay_cache::hold_conditions;
@@ -25,11 +25,40 @@ pub fn display_name(namespace: &str, name: &str) -> String {
 
 /// Creates an EvictionHold. Returns false if it already exists.
 pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::Result<bool> {
-    let api = holds_api(client, namespace);
-    let hold = api::EvictionHold::from_spec(spec);
-    match api.create(&PostParams::default(), &hold).await {
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-        result => result.map(|_| true),
+    let created = create_object(client, namespace, &api::EvictionHold::from_spec(spec)).await?;
+    Ok(created.is_some())
+}
+
+/// Creates an EvictionHold that is already archived, so that no cache sees it. Returns the stored one if it exists.
+pub(super) async fn create_archived(
+    client: &Client,
+    namespace: &str,
+    spec: &HoldSpec,
+) -> kube::Result<ObjectMeta> {
+    let mut hold = api::EvictionHold::from_spec(spec);
+    let completed_at = spec.requested_at.as_second().to_string();
+    hold.labels_mut()
+        .insert(ARCHIVED_LABEL.to_owned(), completed_at);
+    match create_object(client, namespace, &hold).await? {
+        Some(created) => Ok(created),
+        None => Ok(holds_api(client, namespace)
+            .get(&hold.name_any())
+            .await?
+            .metadata),
+    }
+}
+
+async fn create_object(
+    client: &Client,
+    namespace: &str,
+    hold: &api::EvictionHold,
+) -> kube::Result<Option<ObjectMeta>> {
+    match holds_api(client, namespace)
+        .create(&PostParams::default(), hold)
+        .await
+    {
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(None),
+        result => result.map(|created| Some(created.metadata)),
     }
 }
 
@@ -55,12 +84,13 @@ pub(super) async fn update(
     client: &Client,
     hold: &ObjectRef,
     status: &HoldStatus,
+    requested_at: Timestamp,
 ) -> kube::Result<ObjectMeta> {
     let patch = json!({
         "apiVersion": BELAY_V1ALPHA1,
         "kind": "EvictionHold",
         "metadata": { "uid": hold.uid, "resourceVersion": hold.resource_version },
-        "status": hold_status(status),
+        "status": hold_status(status, requested_at),
     });
 
     let written = holds_api(client, &hold.namespace)
@@ -97,8 +127,16 @@ pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
 }
 
 /// Converts the status to its API form. Unset fields are written as null, so that a merge patch removes them.
-pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
+pub(super) fn hold_status(status: &HoldStatus, requested_at: Timestamp) -> serde_json::Value {
     let time = |at: Option<Timestamp>| at.map(Time);
+    let held_for = status.released_at.map(|at| {
+        let seconds = at
+            .as_second()
+            .saturating_sub(requested_at.as_second())
+            .max(0);
+        format!("{:#}", SignedDuration::from_secs(seconds)).replace(' ', "")
+    });
+
     json!({
         "phase": status.phase.as_str(),
         "reason": status.reason,
@@ -111,6 +149,7 @@ pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
         "revertedAt": time(status.reverted_at),
         "deadline": time(status.deadline),
         "releasedAt": time(status.released_at),
+        "heldFor": held_for,
         "completedAt": time(status.completed_at),
         "conditions": hold_conditions::from_status(status),
     })

@@ -40,6 +40,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use belay_cache::held_pod;
+use belay_cache::project::object_ref;
 use belay_client::call::{
     ApplyError, belay_patch_params, delete_params_for_uid, delete_params_if_unchanged,
     result_label, with_timeout,
@@ -215,7 +216,16 @@ impl Applier {
     async fn perform_action(&self, action: &Action, manager: Option<&str>) -> ActionResult {
         match action {
             Action::CreateHold { namespace, spec } => self.create_hold(namespace, spec).await,
-            Action::UpdateHold { hold, status } => self.update_hold(hold, status).await,
+            Action::UpdateHold {
+                hold,
+                status,
+                requested_at,
+            } => self.update_hold(hold, status, *requested_at).await,
+            Action::RecordEviction {
+                namespace,
+                spec,
+                status,
+            } => Box::pin(self.record_eviction(namespace, spec, status)).await,
             Action::DeleteHold { hold } => self.delete_hold(hold).await,
             Action::ArchiveHold { hold, completed_at } => {
                 self.archive_hold(hold, *completed_at).await
@@ -264,8 +274,28 @@ impl Applier {
         Ok(None)
     }
 
-    async fn update_hold(&self, hold: &ObjectRef, status: &HoldStatus) -> ActionResult {
-        let write = holds::update(&self.client, hold, status);
+    async fn record_eviction(
+        &self,
+        namespace: &str,
+        spec: &HoldSpec,
+        status: &HoldStatus,
+    ) -> ActionResult {
+        let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
+        let write = holds::create_archived(&self.client, namespace, spec);
+        let created = self
+            .write("EvictionHold", holds::display_name(namespace, &name), write)
+            .await?;
+        self.update_hold(&object_ref(&created), status, spec.requested_at)
+            .await
+    }
+
+    async fn update_hold(
+        &self,
+        hold: &ObjectRef,
+        status: &HoldStatus,
+        requested_at: Timestamp,
+    ) -> ActionResult {
+        let write = holds::update(&self.client, hold, status, requested_at);
         let written = self
             .write("EvictionHoldStatus", describe_hold(hold), write)
             .await?;

@@ -40,6 +40,7 @@ fn patch_pod() -> Action {
 fn update_hold() -> Action {
     Action::UpdateHold {
         hold: object("w-busy"),
+        requested_at: Timestamp::UNIX_EPOCH,
         status: HoldStatus {
             phase: Phase::Active,
             ..HoldStatus::default()

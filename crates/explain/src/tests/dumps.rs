@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use belay_config::Config;
-use belay_holds::view::WorkloadKind;
 use belay_input::Cluster;
 use belay_testing::TempDir;
 use serde_json::json;
 
 use crate::Explainer;
+use crate::workload::Kind;
 use belay_forecast_input::forecast::installation::Installation;
 
 const DUMP: &str = include_str!("../../../../docs/examples/upgrade-cluster.yaml");
@@ -56,7 +56,7 @@ async fn values_decide_whether_a_pod_is_held() {
         for (name, exists) in [("checkout", true), ("other", false)] {
             assert_eq!(
                 explainer
-                    .workload(WorkloadKind::Deployment, "shop", name)
+                    .workload(&[Kind::Deployment], "shop", name)
                     .await
                     .is_ok(),
                 exists
@@ -87,7 +87,7 @@ async fn serving_container_without_a_delay_is_reported() {
         let explainer = explainer(&DUMP.replace("[{name: web}]", &containers), Some(PROTECTED));
         let workload = json!(
             explainer
-                .workload(WorkloadKind::Deployment, "shop", "web")
+                .workload(&[Kind::Deployment], "shop", "web")
                 .await
                 .unwrap()
         );
@@ -114,7 +114,7 @@ async fn missing_hook_of_a_single_replica_is_reported_only_if_detach_cannot_repl
         let dump = DUMP.replace("[{name: checkout}]", containers);
         let explainer = explainer(&dump, Some(&PROTECTED.replace("Auto", handover)));
 
-        let workload = explainer.workload(WorkloadKind::Deployment, "shop", "checkout");
+        let workload = explainer.workload(&[Kind::Deployment], "shop", "checkout");
         let workload = json!(workload.await.unwrap());
         let pod = explainer.pod("shop", "checkout-5b8f7c9d64-h2vlr");
         let pod = json!(pod.await.unwrap());
@@ -135,7 +135,7 @@ async fn error_does_not_claim_that_a_missing_object_is_not_in_the_cluster() {
         explainer.pod("shop", "other").await.map(drop),
         explainer.node("other").await.map(drop),
         explainer
-            .workload(WorkloadKind::Rollout, "shop", "web")
+            .workload(&[Kind::Rollout], "shop", "web")
             .await
             .map(drop),
     ];
@@ -223,7 +223,7 @@ async fn load_balancer_without_a_readiness_gate_is_reported() {
         );
         let dump = [DUMP, service, &binding].join("\n---\n");
         let explainer = explainer(&dump, Some(PROTECTED));
-        let report = explainer.workload(WorkloadKind::Deployment, "shop", "web");
+        let report = explainer.workload(&[Kind::Deployment], "shop", "web");
         let report = json!(report.await.unwrap());
         assert_eq!(
             report["warnings"].to_string().contains("NoReadinessGate"),

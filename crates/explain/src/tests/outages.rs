@@ -79,9 +79,19 @@ async fn outage_overrides_the_protected_condition() {
     ];
     for (responses, reason, held, expected) in table {
         let api = cluster(&[three_pods(), vec![policy("Scale")], responses].concat()).await;
-        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB).await;
-        let (json, text) =
-            render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
+        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB)
+            .await
+            .unwrap();
+        let (json, text) = render(
+            &workload::explain(
+                &fetched,
+                workload::Kind::Deployment,
+                "ci",
+                "web",
+                Clock::wall(),
+            )
+            .unwrap(),
+        );
         assert_eq!(json["conditions"][2]["reason"], reason, "{text}");
         assert_eq!(json["pods"][0]["eviction"]["held"], held, "{text}");
         assert_eq!(
@@ -156,9 +166,19 @@ async fn protected_is_true_unless_the_policy_reports_a_rejected_dry_run() {
         policies["items"][0]["status"] = json!({"conditions": [{"type": "Protected", "status": status, "reason": reason,
             "message": "web: denied", "observedGeneration": generation, "lastTransitionTime": ago(1)}]});
         let api = cluster(&[three_pods(), vec![(POLICIES, Reply::Json(policies))]].concat()).await;
-        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB).await;
-        let (json, text) =
-            render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
+        let fetched = fetch::workloads(&api.client, &config(), "belay-system", WEB)
+            .await
+            .unwrap();
+        let (json, text) = render(
+            &workload::explain(
+                &fetched,
+                workload::Kind::Deployment,
+                "ci",
+                "web",
+                Clock::wall(),
+            )
+            .unwrap(),
+        );
         assert_eq!(json["conditions"][2]["status"], expected_status, "{text}");
         assert!(text.contains(expected), "{expected}: {text}");
     }

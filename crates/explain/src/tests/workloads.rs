@@ -39,8 +39,16 @@ pub(super) fn policy(handover: &str) -> (&'static str, Reply) {
 
 async fn explained(responses: &[(&'static str, Reply)]) -> Option<(Value, String)> {
     let api = cluster(responses).await;
-    let fetched = fetch::workloads(&api.client, &config_with_rules(), "belay-system", WEB).await;
-    let report = workload::explain(&fetched, "ci", "web", Clock::wall())?;
+    let fetched = fetch::workloads(&api.client, &config_with_rules(), "belay-system", WEB)
+        .await
+        .unwrap();
+    let report = workload::explain(
+        &fetched,
+        workload::Kind::Deployment,
+        "ci",
+        "web",
+        Clock::wall(),
+    )?;
     Some(render(&report))
 }
 

@@ -2,12 +2,20 @@ use super::*;
 
 #[test]
 fn kubectl_type_names_are_accepted() {
-    let table: [(&[&str], Kind); 4] = [
+    let table: [(&[&str], Kind); 7] = [
         (&["pod", "pods", "po", "Pod", "PODS"], Kind::Pod),
         (&["node", "nodes", "no", "Node"], Kind::Node),
+        (&["workload"], Kind::AnyWorkload),
+        (
+            &["sts", "statefulsets.apps"],
+            Kind::Workload(workload::Kind::StatefulSet),
+        ),
+        (
+            &["cj", "cronjobs.batch"],
+            Kind::Workload(workload::Kind::CronJob),
+        ),
         (
             &[
-                "workload",
                 "deployment",
                 "deployments",
                 "deploy",
@@ -15,7 +23,7 @@ fn kubectl_type_names_are_accepted() {
                 "deployments.apps",
                 "deployments.v1.apps",
             ],
-            Kind::Workload,
+            Kind::Workload(workload::Kind::Deployment),
         ),
         (
             &[
@@ -25,7 +33,7 @@ fn kubectl_type_names_are_accepted() {
                 "rollouts.argoproj.io",
                 "rollouts.v1alpha1.argoproj.io",
             ],
-            Kind::Rollout,
+            Kind::Workload(workload::Kind::Rollout),
         ),
     ];
     for (names, kind) in table {
@@ -46,7 +54,7 @@ fn kubectl_type_names_are_accepted() {
             );
         }
     }
-    for name in ["", "statefulset", "pods.v1", "p", "/x"] {
+    for name in ["", "daemonset", "pods.v1", "p", "/x"] {
         assert_eq!(Subject::parse(name), None, "{name}");
     }
 }
@@ -59,6 +67,8 @@ fn name_and_namespace_are_parsed_in_every_form() {
         ("pod", Some("w"), Some("ci"), Ok((Some("ci"), "w"))),
         ("pod", Some("ci/w"), None, Ok((Some("ci"), "w"))),
         ("pod/ci/w", None, Some("ci"), Ok((Some("ci"), "w"))),
+        ("workload", Some("job/w"), Some("ci"), Ok((Some("ci"), "w"))),
+        ("workload", Some("job/w"), None, Ok((Some("job"), "w"))),
         ("node", Some("n"), Some("ci"), Ok((Some("ci"), "n"))),
         (
             "pod",
@@ -74,7 +84,7 @@ fn name_and_namespace_are_parsed_in_every_form() {
             "deploy",
             Some("a/b/c"),
             None,
-            Err("not a valid workload name"),
+            Err("not a valid deployment name"),
         ),
         ("node", Some("ci/n"), None, Err("not a valid node name")),
     ];
@@ -82,7 +92,11 @@ fn name_and_namespace_are_parsed_in_every_form() {
         let parsed = Subject::parse(subject).unwrap();
         match (parsed.resolve(name, namespace), expected) {
             (Ok(object), Ok((namespace, name))) => {
-                assert_eq!(object, Object { namespace, name }, "{subject} {name}");
+                assert_eq!(
+                    (object.namespace, object.name),
+                    (namespace, name),
+                    "{subject} {name}"
+                );
             }
             (Err(error), Err(expected_text)) => {
                 assert!(error.to_string().contains(expected_text), "{error}");
@@ -90,4 +104,17 @@ fn name_and_namespace_are_parsed_in_every_form() {
             (actual, _) => panic!("{subject} {name:?}: {actual:?}"),
         }
     }
+}
+
+#[test]
+fn workload_can_be_named_as_the_list_shows_it() {
+    let subject = Subject::parse("workload").unwrap();
+    let object = Object {
+        kind: Kind::Workload(workload::Kind::Job),
+        namespace: Some("ci"),
+        name: "w",
+    };
+
+    assert_eq!(subject.resolve(Some("Job/ci/w"), None).unwrap(), object);
+    assert!(subject.resolve(Some("Node/ci/w"), None).is_err());
 }

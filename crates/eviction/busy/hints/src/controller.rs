@@ -11,7 +11,7 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_busy_rules::reconcile::{ControllerMemory, Input, NodeDrain, Plan};
+use belay_busy_rules::reconcile::{ControllerMemory, Input, Plan};
 use belay_busy_rules::{State, reconcile};
 use belay_controllers::ControlLoop;
 use belay_holds::action::Action;
@@ -121,7 +121,7 @@ impl Controller {
         self.count_foreign(key, rule_index, &decision.plan.foreign);
 
         let wake_at = decision.plan.wake_at;
-        let hints_retry = if decision.plan.state.is_none() {
+        let hints_retry = if rule_index.is_none() {
             self.remove_hints(key, now).await
         } else {
             None
@@ -135,16 +135,25 @@ impl Controller {
 
     fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {
         let settings = self.shared.settings.load();
-        self.shared.index.busy(key, |facts| {
+        // The default policy sets no hints, so only a hold depends on its rules.
+        let default = if self.shared.index.has_busy_holds(key) {
+            settings.default_scope(&key.namespace, false, now)
+        } else {
+            None
+        };
+
+        self.shared.index.busy(key, default, |facts| {
+            let rule_index = facts
+                .governed
+                .as_ref()
+                .and_then(|governed| governed.rule_index);
             if self
                 .pending_writes
                 .is_cache_stale(key, cached_versions(&facts))
             {
                 return NextStep::Requeue(RETRY);
             }
-            if let Some(governed) = &facts.governed
-                && self.rule_health.inputs_ready(governed.rule_index).is_err()
-            {
+            if rule_index.is_some_and(|index| self.rule_health.inputs_ready(index).is_err()) {
                 return NextStep::Requeue(INPUTS_UNAVAILABLE_DELAY);
             }
             if facts.governed.is_none() && facts.holds.is_empty() {
@@ -152,7 +161,6 @@ impl Controller {
             }
 
             let uncached = uncached_pods(&facts, now);
-            let rule_index = facts.governed.as_ref().map(|governed| governed.rule_index);
             let input = reconcile_input(facts, settings.handovers.history_ttl, now);
             let previous_memory = self.state.memories.lock().get(key).cloned();
             let plan = reconcile::reconcile(&input, previous_memory.as_ref());
@@ -288,14 +296,14 @@ impl Controller {
                          (eviction.idle: DeleteOwner); no action is needed"
                     );
                 }
-                Action::UpdateHold { hold, status } if is_ending(status) => {
+                Action::UpdateHold { hold, status, .. } if is_ending(status) => {
                     let outcome = status
                         .outcome
                         .map_or("Released", belay_holds::view::hold::Outcome::as_str);
                     self.shared.metrics.busy_hold_ended(outcome);
                     tracing::info!(
                         pod = %key, hold = %hold.name, outcome, why = %status.message,
-                        "stopped holding the pod for its busy rule"
+                        "stopped holding the pod"
                     );
                 }
                 _ => {}
@@ -359,9 +367,7 @@ fn reconcile_input(facts: BusyFacts<'_>, history_ttl: SignedDuration, now: Times
     let governed = facts.governed;
     Input {
         siblings: governed.as_ref().map_or(0, |governed| governed.siblings),
-        node: governed
-            .as_ref()
-            .map_or(NodeDrain::None, |governed| governed.node),
+        node: facts.node,
         governed: governed.map(|governed| (governed.rule, governed.inputs)),
         existing_uid: facts.active_uid,
         holds: facts.holds,

@@ -9,7 +9,8 @@ use jiff::Timestamp;
 
 use super::hints::{self, HintState};
 use super::rule::{Rule, State};
-use super::state::{StateInputs, StateReason, evaluate_state};
+use super::state::{StateInputs, evaluate_state};
+use super::verdict::StateReason;
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, Record, Removals};
 use belay_holds::time::whole_seconds;

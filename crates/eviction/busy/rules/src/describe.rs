@@ -2,11 +2,12 @@
 
 use super::objects::BusyPod;
 use super::rule::{Rule, State};
-use super::state::{StateReason, Verdict};
-use belay_holds::answer::format_time;
+use super::verdict::{StateReason, Verdict};
+use belay_holds::answer::{Allowed, format_time};
+use belay_holds::policy::HANDOVER_ANNOTATION;
 
 /// Describes the pod's state and its cause, for denial and status messages.
-pub(super) fn describe_state(rule: &Rule, pod: &BusyPod, verdict: &Verdict) -> String {
+pub fn describe_state(rule: &Rule, pod: &BusyPod, verdict: &Verdict) -> String {
     let state = describe_verdict(rule, verdict);
     if verdict.state != State::Busy {
         return state;
@@ -37,11 +38,23 @@ fn describe_verdict(rule: &Rule, verdict: &Verdict) -> String {
     }
 
     match (&verdict.reason, verdict.state) {
-        (StateReason::Member(member), _) => format!("waiting for {member} (busy rule {name})"),
+        (StateReason::Exempt(reason), _) => describe_exemption(reason),
+        (StateReason::JobRunning, _) => format!(
+            "waiting for the pod's job to finish (default policy); to evict it now, annotate the pod with \
+             {HANDOVER_ANNOTATION}=Off"
+        ),
+        (StateReason::MajorityRemains | StateReason::MajorityKept, _) => {
+            "enough other members of the StatefulSet are available".to_owned()
+        }
+        (StateReason::Member(member), _) => format!("waiting for {member} ({})", rule.title()),
+        (StateReason::MemberOverdue(member), _) if rule.is_default => format!(
+            "too few other members are available, and there is no progress of {member}; check why, and whether it can \
+             run on another node"
+        ),
         (StateReason::MemberOverdue(member), _) => {
             format!("timed out waiting for {member} (maxBusy of busy rule {name})")
         }
-        (StateReason::NotReady, _) => format!("the pod is not ready (busy rule {name})"),
+        (StateReason::NotReady, _) => format!("the pod is not ready ({})", rule.title()),
         (StateReason::RelatedMissing, _) => format!(
             "the related objects cannot be listed, so the pod is treated as busy; check that their CRD is installed \
              (busy rule {name}, onUnknown)"
@@ -79,6 +92,16 @@ fn describe_verdict(rule: &Rule, verdict: &Verdict) -> String {
         (StateReason::Expression(index), _) => {
             format!("the pod is busy (busy rule {name}, states[{index}])")
         }
-        (StateReason::NoneTrue, _) => format!("the pod is idle (busy rule {name})"),
+        (StateReason::NoneTrue, _) => format!("the pod is idle ({})", rule.title()),
     }
+}
+
+fn describe_exemption(reason: &Allowed) -> String {
+    let text = match reason {
+        Allowed::Skipped(why, _) => return why.advice(),
+        Allowed::NoRemovalSignal => "the pod's node has no removal signal",
+        Allowed::LeftToBudget => "the StatefulSet has a PodDisruptionBudget, which sets the pace",
+        _ => "the StatefulSet no longer wants this member",
+    };
+    text.to_owned()
 }

@@ -22,21 +22,25 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 pub use self::recreated::ORIGINAL_POD_GONE;
+use super::default_policy::DefaultInputs;
 use super::describe::describe_state;
 use super::evictor_timeout::evictor_timeout_warning;
 use super::hints::recorded_busy_since;
-use super::members::Condition;
+use super::members::{Condition, needs_same_node};
 use super::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
 use super::objects::OwnerLookup;
 use super::rule::{OnBusy, OnIdle, OnUnknown, Rule, State};
-use super::state::{StateInputs, StateReason, Verdict, evaluate_state, is_exempt};
+use super::state::{StateInputs, evaluate_state, is_exempt};
+use super::turns;
+use super::verdict::{StateReason, Verdict};
 use belay_holds::answer::{Allowed, Answer, Held};
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
-use belay_holds::eviction::busy::{Decision, PassReason, ReplicaMemory, Step};
+use belay_holds::eviction::busy::{AWAITING_TURN, Decision, PassReason, ReplicaMemory, Step};
 use belay_holds::evictors::Evictor;
+use belay_holds::handover::default_policy::client_without_retries;
 use belay_holds::hold::{Request, Rules};
 use belay_holds::node_removal::client_deadline;
-use belay_holds::policy::evictor_matches;
+use belay_holds::policy::{Skipped, evictor_matches};
 use belay_holds::time::{COMPONENT_WAIT, later};
 use belay_holds::view::hold::{HoldReason, HoldSpec, HoldView, Phase, WorkloadRef, deadline};
 use belay_holds::view::{GroupKind, PodPhase};
@@ -117,7 +121,7 @@ fn decide_for_pod(
         return Step::decided(Decision::allow(Allowed::Terminating));
     }
     if pod.is_finished() {
-        return Step::decided(Decision::allow(Allowed::Finished));
+        return Step::decided(decide_finished(facts, now.wall));
     }
     if let Some(decision) = recreated::decide(request, facts, memory, now) {
         return Step::decided(decision);
@@ -129,6 +133,10 @@ fn decide_for_pod(
         return Step::decided(Decision::allow(Allowed::IgnoredEvictor));
     }
 
+    if let Some(reason) = ignored_by_default_policy(request, rules, facts) {
+        return Step::Pass(PassReason::Exempt(reason));
+    }
+
     let verdict = evaluate_or_assume_busy(facts, now.wall);
     let check = EvictionCheck {
         request,
@@ -138,6 +146,34 @@ fn decide_for_pod(
         now,
     };
     check.decide_by_state()
+}
+
+/// Allows the eviction of a finished pod. The default policy first gives the owner of a held job time to see the result.
+fn decide_finished(facts: &Facts<'_>, now: Timestamp) -> Decision {
+    let inputs = &facts.state_inputs;
+    if let Some(seen_at) = inputs.default.and_then(DefaultInputs::result_seen_at)
+        && let Some(hold) = facts.busy
+        && let until = seen_at.min(hold.spec.deadline)
+        && now < until
+    {
+        let awaited = "the job has ended; waiting for its owner to see the result".to_owned();
+        let held = Held::new(&inputs.pod.name, "PodBusy", awaited, until, now);
+        return Decision::unstored(Answer::Hold(held));
+    }
+    Decision::allow(Allowed::Finished)
+}
+
+/// Returns the reason to allow the eviction if the rule is one of the default policy, which gives this client no holds.
+fn ignored_by_default_policy(
+    request: &Request<'_>,
+    rules: &Rules,
+    facts: &Facts<'_>,
+) -> Option<Allowed> {
+    let default = facts.state_inputs.default?;
+    if rules.ignores_evictor(request.evictor) {
+        return Some(Allowed::IgnoredEvictor);
+    }
+    client_without_retries(default.settings, request.evictor, default.removal)
 }
 
 /// Evaluates the pod's state. If the inputs could not be read, a rule with `onUnknown: Busy` treats the pod as busy,
@@ -243,6 +279,13 @@ impl EvictionCheck<'_> {
         if should_retire {
             return self.hold(HoldReason::Retire, None);
         }
+        match &self.verdict.reason {
+            StateReason::Exempt(reason) => return Step::Pass(PassReason::Exempt(reason.clone())),
+            StateReason::MajorityRemains => {
+                return Step::Pass(PassReason::Exempt(Allowed::OtherPodAvailable));
+            }
+            _ => {}
+        }
         let spec = &self.facts.rule.spec;
         if !spec.wait_for.is_recovery() {
             return Step::Pass(PassReason::Idle);
@@ -254,15 +297,46 @@ impl EvictionCheck<'_> {
             matches!(self.facts.source, ReadSource::Unsynced(_)) && spec.related.is_none();
         if can_replace_cache {
             Step::ReadLive
+        } else if self.awaits_turn() {
+            self.hold(HoldReason::Busy, self.facts.busy)
+        } else if let Some(default) = self.facts.state_inputs.default
+            && let StateReason::MemberOverdue(_) = self.verdict.reason
+        {
+            let title = default.pod.workload_title();
+            Step::Pass(PassReason::Exempt(Allowed::Skipped(
+                Skipped::MembersUnavailable,
+                title,
+            )))
         } else {
             Step::Pass(PassReason::Recovered)
         }
+    }
+
+    /// Returns whether the pod could be evicted together with another member, and the leader has not decided yet.
+    fn awaits_turn(&self) -> bool {
+        let Facts {
+            rule,
+            state_inputs: inputs,
+            busy,
+            node,
+            ..
+        } = self.facts;
+        let has_rival = rule.spec.on_busy == OnBusy::Hold
+            && node.has_removal_signal()
+            && inputs.pod.ready_since.is_some()
+            && !inputs.departures.on_removed_nodes.is_empty()
+            && !inputs.members.is_some_and(needs_same_node);
+        has_rival
+            && !busy.is_some_and(|hold| {
+                turns::is_granted_or_overdue(hold, inputs.members, self.now.wall)
+            })
     }
 
     /// Returns the step for a state that needs confirmation by a live read, or `None` to decide on the state as it is.
     fn step_if_unconfirmed(&self) -> Option<Step> {
         let is_recovery = self.facts.rule.spec.wait_for.is_recovery();
         match self.facts.source {
+            _ if self.facts.rule.is_default => None,
             ReadSource::Cached => Some(Step::ReadLive),
             // Only a live read can end the hold of a pod that waits for an unscheduled member.
             ReadSource::Predicted if is_recovery && self.facts.busy.is_some() => None,
@@ -274,12 +348,19 @@ impl EvictionCheck<'_> {
     /// Holds the pod, unless its hold was released, has expired or could not be recorded in time. `recorded` is the
     /// EvictionHold for this reason.
     fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
-        let memory = self.updated_memory(reason);
+        let memory = self.updated_memory(reason, recorded.is_some());
         let released = ReplicaMemory {
             released: true,
             ..memory
         };
         let release = |reason| Step::decided(Decision::allow(reason).remembering(released));
+        if self.facts.rule.is_default
+            && let Some(hold) = recorded
+            && hold.status.failed_at().is_some()
+        {
+            let why = format!("{}: {}", hold.spec.victim_name, hold.status.message);
+            return release(Allowed::ReleasedUnreplaced(why));
+        }
         if memory.released || recorded.is_some_and(|hold| hold.status.phase.is_released()) {
             return release(Allowed::Released);
         }
@@ -296,7 +377,7 @@ impl EvictionCheck<'_> {
         }
 
         // The busy-since annotation on the pod bounds this job's hold as durably as an EvictionHold would.
-        let has_stored_deadline = recorded.is_some() || memory.job_started.is_some();
+        let has_stored_deadline = memory.was_recorded || memory.job_started.is_some();
         if !has_stored_deadline && held_for >= COMPONENT_WAIT.unsigned_abs() {
             return release(Allowed::NotRecorded);
         }
@@ -337,14 +418,18 @@ impl EvictionCheck<'_> {
             self.facts.state_inputs.pod.grace_period_seconds,
         );
 
-        [of_hold, of_job, of_node, of_client]
+        let of_default_policy = self.facts.state_inputs.default.and_then(|default| {
+            default.deadline(&self.hold_spec(HoldReason::Busy, requested_at, of_memory))
+        });
+
+        [of_hold, of_job, of_node, of_client, of_default_policy]
             .into_iter()
             .flatten()
             .fold(of_memory, Timestamp::min)
     }
 
     /// Returns the replica's memory after this request. It starts again if the stored memory does not apply.
-    fn updated_memory(&self, reason: HoldReason) -> ReplicaMemory {
+    fn updated_memory(&self, reason: HoldReason, is_recorded: bool) -> ReplicaMemory {
         let is_job = reason == HoldReason::Busy && !self.facts.rule.spec.wait_for.is_recovery();
         let job_started = if is_job {
             recorded_busy_since(self.facts.state_inputs.pod)
@@ -360,6 +445,7 @@ impl EvictionCheck<'_> {
             last_request: self.now.uptime,
             job_started,
             reason: Some(reason),
+            was_recorded: is_recorded || remembered.is_some_and(|memory| memory.was_recorded),
             released: remembered.is_some_and(|memory| memory.released),
         }
     }
@@ -377,6 +463,14 @@ impl EvictionCheck<'_> {
 
         let since_last_request = self.now.uptime.saturating_sub(memory.last_request);
         let is_same_drain = since_last_request < DRAIN_ABANDONED_AFTER.unsigned_abs();
+        if let Some(default) = self.facts.state_inputs.default {
+            // An uncordon ends a drain, however soon the next one starts.
+            let has_same_signal = default
+                .removal
+                .is_some_and(|removal| removal.since <= memory.first_request.wall);
+            return is_same_drain && has_same_signal;
+        }
+
         // No annotation separates two attempts to retire a pod, or two recoveries. After a long pause in the requests,
         // only the EvictionHold preserves the deadline.
         if reason == HoldReason::Retire {
@@ -406,6 +500,7 @@ impl EvictionCheck<'_> {
             workload: self.workload_ref(),
             evictor: self.request.evictor.to_owned(),
             tainted_by: self.facts.tainted_by,
+            grace_period_seconds: self.request.grace_period_seconds,
             requested_at,
             deadline: until,
             ..HoldSpec::default()
@@ -440,6 +535,10 @@ impl EvictionCheck<'_> {
 
         let client = evictors::identify(self.request.evictor, self.facts.tainted_by);
         let mut held = Held::new(name, reason, awaited, until, now);
+        // The leader usually decides within the client's own call.
+        if reason == AWAITING_TURN && self.verdict.state == State::Idle {
+            held.retry_after_seconds = Some(1);
+        }
         if let Some(warning) = evictor_timeout_warning(client, until.duration_since(now)) {
             held.message = format!("{}; note: {warning}", held.message);
         }
@@ -472,7 +571,16 @@ impl EvictionCheck<'_> {
             return ("PodStateUnknown", awaited);
         }
 
-        let reason = if self.verdict.reason.is_unknown() {
+        if self.verdict.state == State::Idle {
+            let awaited = "other members of the StatefulSet are also being drained; waiting for the controller to choose \
+                           the next one";
+            return (AWAITING_TURN, awaited.to_owned());
+        }
+
+        let is_behind = matches!(&self.verdict.reason, StateReason::Member(member) if member.condition == Condition::Leaving);
+        let reason = if is_behind {
+            AWAITING_TURN
+        } else if self.verdict.reason.is_unknown() {
             "PodStateUnknown"
         } else if self.verdict.state == State::Starting {
             "PodStarting"

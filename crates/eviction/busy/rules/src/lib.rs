@@ -8,11 +8,13 @@
 //! - The response to an eviction request ([`eviction::decide`]), for eviction clients that do not read hints.
 //!
 //! A *recovery rule* ([`WaitFor`]) protects a ready pod while other pods or volumes recover. It only holds evictions.
+//! So do the two rules of the [`default_policy`].
 //!
 //! This crate is pure: it has no client, runtime, clock or randomness. It may depend on `belay-holds` and its
 //! dependencies.
 
 pub mod create;
+pub mod default_policy;
 mod describe;
 pub mod eviction;
 mod evictor_timeout;
@@ -29,12 +31,16 @@ mod state;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+pub mod turns;
+mod verdict;
 
+pub use describe::describe_state;
 pub use expression::Related;
 pub use fields::Fields;
 pub use objects::{BusyPod, ControllerRef, Owner, OwnerLookup, Waiting};
 pub use rule::{
-    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule,
-    RelatedRule, Rule, RuleError, RuleSpec, State, WaitFor,
+    AutoscalerHint, DEFAULT_POLICY, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown,
+    OwnerRule, RelatedRule, Rule, RuleError, RuleSpec, State, WaitFor,
 };
-pub use state::{StateInputs, StateReason, Verdict, evaluate_state, is_exempt};
+pub use state::{StateInputs, evaluate_state, is_exempt};
+pub use verdict::{StateReason, Verdict};

@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 
 use belay_holds::ownership::Key;
 use belay_holds::time::later;
+use belay_holds::view::hold::WorkloadRef;
 use belay_holds::view::{GroupKind, PodPhase};
 
 /// A pod that a rule selects.
@@ -95,6 +96,16 @@ pub struct ControllerRef {
     pub kind: GroupKind,
     pub name: Box<str>,
     pub uid: Box<str>,
+}
+
+impl From<&WorkloadRef> for ControllerRef {
+    fn from(owner: &WorkloadRef) -> Self {
+        Self {
+            kind: GroupKind::new(&owner.group, &owner.kind),
+            name: owner.name.as_str().into(),
+            uid: owner.uid.as_str().into(),
+        }
+    }
 }
 
 /// An owner, or an intermediate controller between a pod and its owner.

@@ -18,12 +18,14 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::default_policy::DefaultInputs;
 use super::hints;
 use super::hints::{HintState, valid_busy_since};
 pub use super::node_drain::NodeDrain;
 use super::objects::{BusyPod, OwnerLookup};
 use super::rule::{OnBusy, Rule, State};
-use super::state::{StateInputs, Verdict, evaluate_state};
+use super::state::{StateInputs, evaluate_state};
+use super::verdict::Verdict;
 use belay_holds::action::{Action, Event, Reference};
 use belay_holds::ownership;
 use belay_holds::ownership::{Key, MANAGED_ANNOTATION, Record, Removals};
@@ -43,7 +45,7 @@ pub struct Input<'a> {
     pub existing_uid: Option<&'a str>,
     /// Number of other unfinished pods with the same controller.
     pub siblings: usize,
-    /// The `Busy` and `Retire` holds of this pod and of deleted pods with the same name.
+    /// The holds, other than for handovers, of this pod and of deleted pods with the same name.
     pub holds: Vec<&'a HoldView>,
     /// The drain state of the pod's node.
     pub node: NodeDrain,
@@ -53,6 +55,11 @@ pub struct Input<'a> {
 }
 
 impl Input<'_> {
+    /// Returns whether the hold's pod exists, and is neither terminating nor finished.
+    fn has_active_pod_of(&self, hold: &HoldView) -> bool {
+        self.existing_uid == Some(hold.spec.victim_uid.as_str())
+    }
+
     /// Returns whether one of the holds is for this pod, and not for a deleted pod with the same name.
     fn has_hold_for(&self, pod: &BusyPod) -> bool {
         self.holds
@@ -188,12 +195,13 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&ControllerMemory>) -> Plan {
         rule,
         pod,
         owner: inputs.owner,
+        default: inputs.default,
         verdict: &verdict,
         idle_since: memory.idle_since,
         evictable_since: memory.evictable_since,
         is_draining,
     };
-    if !is_recovery && needs_hints(pod) {
+    if !is_recovery && !rule.is_default && needs_hints(pod) {
         reconcile_hints(input, &observed, &mut memory, &mut plan);
     }
     holds::reconcile(input, Some(&observed), &mut plan);
@@ -215,6 +223,7 @@ struct ObservedPod<'a> {
     rule: &'a Rule,
     pod: &'a BusyPod,
     owner: OwnerLookup<'a>,
+    default: Option<&'a DefaultInputs<'a>>,
     verdict: &'a Verdict,
     /// When the pod was first observed not to be busy, or `None` if it is busy.
     idle_since: Option<Timestamp>,

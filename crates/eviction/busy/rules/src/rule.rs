@@ -18,6 +18,9 @@ use belay_holds::view::GroupKind;
 /// known system.
 pub const MAX_BUSY_LIMIT: SignedDuration = SignedDuration::from_hours(120);
 
+/// The name of the default policy's rules. No configured rule can have it.
+pub const DEFAULT_POLICY: &str = "defaultPolicy";
+
 /// Maximum number of states in a rule.
 const MAX_STATES: usize = 16;
 
@@ -238,6 +241,8 @@ pub enum RuleError {
 #[derive(Debug)]
 pub struct Rule {
     pub spec: RuleSpec,
+    /// The rule is one of the default policy, and not from the configuration.
+    pub is_default: bool,
     /// The states and their expressions, in evaluation order.
     pub states: Vec<(State, Expression)>,
     /// The fields to cache for a selected pod.
@@ -274,12 +279,51 @@ impl Rule {
 
         Ok(Self {
             spec,
+            is_default: false,
             states,
             pod_fields,
             owner_fields,
             linked_fields,
             related_fields,
         })
+    }
+
+    /// Returns a rule of the default policy. It has no expressions.
+    pub(super) fn of_default_policy(wait_for: WaitFor, max_busy: SignedDuration) -> Self {
+        let spec = RuleSpec {
+            name: DEFAULT_POLICY.to_owned(),
+            owner: None,
+            linked_label: None,
+            related: None,
+            wait_for,
+            states: Vec::new(),
+            messages: BTreeMap::new(),
+            on_unknown: OnUnknown::Idle,
+            startup_grace: SignedDuration::ZERO,
+            idle_debounce: SignedDuration::ZERO,
+            max_busy,
+            hints: HintSwitches::default(),
+            on_busy: OnBusy::Hold,
+            on_idle: OnIdle::Allow,
+        };
+        Self {
+            spec,
+            is_default: true,
+            states: Vec::new(),
+            pod_fields: Fields::default(),
+            owner_fields: Fields::default(),
+            linked_fields: Fields::default(),
+            related_fields: Fields::default(),
+        }
+    }
+
+    /// Returns how messages refer to the rule.
+    pub(super) fn title(&self) -> String {
+        if self.is_default {
+            "default policy".to_owned()
+        } else {
+            format!("busy rule {}", self.spec.name)
+        }
     }
 
     /// Validates and compiles all rules. Rejects duplicate names.

@@ -3,10 +3,12 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
-use super::expression::{EvaluationError, Inputs, Related, SharedInputs};
-use super::members::{self, MemberWait, Members, Unavailable};
+use super::default_policy::DefaultInputs;
+use super::expression::{Inputs, Related, SharedInputs};
+use super::members::{Departures, MemberCheck, MemberWait, Members, StatefulSet};
 use super::objects::{BusyPod, Owner, OwnerLookup};
 use super::rule::{OnUnknown, Rule, State, WaitFor};
+use super::verdict::{StateReason, Verdict};
 use belay_holds::time::{earlier, later};
 
 /// The objects that determine a pod's state.
@@ -20,6 +22,10 @@ pub struct StateInputs<'a> {
     pub related: Option<&'a Related>,
     /// The pods of the pod's StatefulSet, if they are known.
     pub members: Option<&'a Members>,
+    /// The other members of that StatefulSet that are being drained.
+    pub departures: Departures,
+    /// Set if the rule is one of the default policy.
+    pub default: Option<&'a DefaultInputs<'a>>,
 }
 
 impl<'a> StateInputs<'a> {
@@ -31,56 +37,9 @@ impl<'a> StateInputs<'a> {
             linked: Vec::new(),
             related: None,
             members: None,
+            departures: Departures::default(),
+            default: None,
         }
-    }
-}
-
-/// A pod's state and the reason for it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
-    pub state: State,
-    pub reason: StateReason,
-    /// When the state can change without any object changing.
-    pub changes_at: Option<Timestamp>,
-}
-
-/// The reason for a pod's state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StateReason {
-    /// The pod has finished. This overrides the owner's status.
-    PodFinished,
-    /// The expression at this 0-based index is true.
-    Expression(usize),
-    /// No expression is true.
-    NoneTrue,
-    /// The pod is idle, but within `startupGrace`.
-    StartupGrace,
-    /// The pod would be busy, but its containers did not start in time. Contains the kubelet's reason.
-    NotStarted(Box<str>),
-    /// The pod is new and its owner has not been observed yet.
-    OwnerNotSeenYet,
-    OwnerMissing,
-    /// The related objects cannot be listed.
-    RelatedMissing,
-    /// The pods of the StatefulSet cannot be listed.
-    MembersUnknown,
-    /// The pod is not ready, so a recovery rule does not hold it.
-    NotReady,
-    /// The pod waits for this member of its StatefulSet.
-    Member(Unavailable),
-    /// This member has been unavailable for longer than `maxBusy`, so the pod no longer waits for it.
-    MemberOverdue(Unavailable),
-    /// The expression at this 0-based index failed.
-    Failed(usize, EvaluationError),
-}
-
-impl StateReason {
-    /// Returns whether the state could not be determined, so that the rule's `onUnknown` applies.
-    pub fn is_unknown(&self) -> bool {
-        matches!(
-            self,
-            Self::OwnerMissing | Self::RelatedMissing | Self::MembersUnknown | Self::Failed(..)
-        )
     }
 }
 
@@ -134,6 +93,10 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
             reason: StateReason::NotReady,
             changes_at: None,
         };
+    }
+
+    if let Some(default) = state_inputs.default {
+        return default.evaluate(&state_inputs.departures, now);
     }
 
     let owner = match state_inputs.owner {
@@ -212,18 +175,13 @@ fn evaluate_expressions(
 /// Returns the state of a pod for which no expression is true. It is busy if it waits for a StatefulSet member, and
 /// `onUnknown` applies if the members are unknown.
 fn evaluate_members(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> Verdict {
-    let pod = inputs.pod;
-    match check_members(rule, inputs, now) {
-        Some(MemberWait::None) => idle_or_starting(rule, pod, StateReason::NoneTrue, now),
-        Some(MemberWait::Overdue(member)) => {
-            idle_or_starting(rule, pod, StateReason::MemberOverdue(member), now)
-        }
-        Some(MemberWait::For(member)) => Verdict {
-            state: State::Busy,
-            changes_at: member.until,
-            reason: StateReason::Member(member),
-        },
-        None => unknown(rule, StateReason::MembersUnknown),
+    let Some(wait) = check_members(rule, inputs, now) else {
+        return unknown(rule, StateReason::MembersUnknown);
+    };
+    match Verdict::of_members(wait) {
+        Some(verdict) if verdict.state == State::Busy => verdict,
+        Some(verdict) => idle_or_starting(rule, inputs.pod, verdict.reason, now),
+        None => idle_or_starting(rule, inputs.pod, StateReason::NoneTrue, now),
     }
 }
 
@@ -239,8 +197,16 @@ fn check_members(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> Optio
     else {
         return Some(MemberWait::None);
     };
-    let members = inputs.members?;
-    members::check(&inputs.pod.name, owner, members, rule.spec.max_busy, now)
+    let set = StatefulSet::from_owner(owner)?;
+    let check = MemberCheck {
+        pod_name: &inputs.pod.name,
+        set: &set,
+        members: inputs.members?,
+        departures: &inputs.departures,
+        min_ready_seconds: set.min_ready_seconds,
+        now,
+    };
+    Some(check.wait(|_, member| later(member.since, rule.spec.max_busy)))
 }
 
 /// Returns the state that the rule's `onUnknown` specifies.

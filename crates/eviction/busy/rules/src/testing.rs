@@ -98,6 +98,7 @@ pub(crate) struct Scene {
     pub(crate) linked: Vec<Json>,
     pub(crate) related: Option<std::sync::Arc<super::Related>>,
     pub(crate) members: Option<super::members::Members>,
+    pub(crate) departures: super::members::Departures,
     pub(crate) holds: Vec<HoldView>,
     pub(crate) memory: Option<ControllerMemory>,
     pub(crate) now: Timestamp,
@@ -122,6 +123,7 @@ impl Scene {
             linked: Vec::new(),
             related: None,
             members: None,
+            departures: super::members::Departures::default(),
             holds: Vec::new(),
             memory: None,
             node: NodeDrain::None,
@@ -180,6 +182,8 @@ impl Scene {
             linked: self.linked.iter().collect(),
             related: self.related.as_deref(),
             members: self.members.as_ref(),
+            departures: self.departures.clone(),
+            default: None,
         }
     }
 
@@ -222,7 +226,7 @@ impl Scene {
                 );
                 patch(&mut self.pod, changes);
             }
-            Action::UpdateHold { hold, status } => {
+            Action::UpdateHold { hold, status, .. } => {
                 let stored = self.holds.iter_mut().find(|known| known.name == hold.name);
                 stored.expect("a hold of the scene").status = status.clone();
             }
@@ -377,7 +381,7 @@ pub(crate) fn moment(wall: i64, uptime: u64) -> Moment {
 /// Formats a plan with one line per action, for comparison in table tests.
 pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
     let format_action = |action: &Action| match action {
-        Action::UpdateHold { hold, status } => {
+        Action::UpdateHold { hold, status, .. } => {
             format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason)
         }
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),

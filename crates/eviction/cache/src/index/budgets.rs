@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher as _;
 
 use belay_holds::policy::{Budget, BudgetEffect};
-use belay_holds::view::DeploymentView;
+use belay_holds::view::{DeploymentView, PackedLabels};
 use kube::core::{Expression, Selector, SelectorExt as _};
 
 use super::changes::{Affected, Indexed};
@@ -56,7 +56,11 @@ impl Budgets {
         if self.is_pending {
             return BudgetEffect::Unknown;
         }
-        let candidates = self.candidates(deployment);
+        let labels = deployment
+            .pod_labels
+            .iter()
+            .map(|(key, value)| (&**key, &**value));
+        let candidates = self.candidates(&deployment.namespace, labels);
         if candidates.is_empty() {
             return BudgetEffect::None;
         }
@@ -71,14 +75,24 @@ impl Budgets {
         BudgetEffect::of(&selecting, deployment.replicas.unsigned_abs(), pods)
     }
 
-    /// Returns the budgets that can select the workload's pods.
-    fn candidates(&self, deployment: &DeploymentView) -> Vec<&IndexedBudget> {
-        let namespace = deployment.namespace.as_str();
+    /// Returns whether a budget selects the pods with these labels.
+    pub(super) fn selects(&self, namespace: &str, labels: &PackedLabels) -> bool {
+        let candidates = self.candidates(namespace, labels.iter());
+        candidates
+            .iter()
+            .any(|it| it.selector.matches(&labels.to_map()))
+    }
+
+    /// Returns the budgets that can select the pods with these labels.
+    fn candidates<'a>(
+        &self,
+        namespace: &str,
+        labels: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Vec<&IndexedBudget> {
         let Some(in_namespace) = self.by_name.get(namespace) else {
             return Vec::new();
         };
 
-        let labels = deployment.pod_labels.iter();
         labels
             .flat_map(|(key, value)| [Requirement::Label(key, value), Requirement::Key(key)])
             .chain([Requirement::Nothing])

@@ -2,7 +2,6 @@
 //!
 //! A pod is governed by the first busy rule that selects it. A linked pod names a governed pod in one of its labels.
 
-mod members;
 mod related;
 mod sinks;
 #[cfg(test)]
@@ -11,18 +10,22 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_busy_rules::default_policy::DefaultInputs;
 use belay_busy_rules::reconcile::NodeDrain;
 use belay_busy_rules::{
-    BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs, evaluate_state,
+    BusyPod, ControllerRef, OnBusy, OnIdle, Owner, OwnerLookup, Rule, StateInputs, StateReason,
+    WaitFor, evaluate_state,
 };
+use belay_config::DefaultPolicy;
+use belay_holds::node_removal::NodeRemoval;
 use belay_holds::view::hold::{HoldReason, HoldView, hold_name};
 use belay_holds::view::{GroupKind, PodView};
 use jiff::Timestamp;
 
-pub use self::members::MemberSink;
 pub use self::related::RelatedSink;
 pub use self::sinks::{BusyPodSink, LinkedSink, OwnerSink};
 use super::changes::Affected;
+use super::default_rules::DefaultScope;
 use super::{
     Index, NamespacedMap, PodKey, State, add_to_set, get, get_mut, insert, remove, remove_from_set,
 };
@@ -54,7 +57,6 @@ pub(super) struct BusyIndex {
     /// Names of linked pods by label and the pod that they are linked to.
     linked_to: HashMap<(Box<str>, PodKey), BTreeSet<Box<str>>>,
     related: related::RelatedIndex,
-    members: members::MemberIndex,
     /// Names of non-handover holds, by held pod.
     pub(super) holds_by_pod: HashMap<PodKey, BTreeSet<Box<str>>>,
     /// Pods that have Belay's hints, whether or not a rule governs them.
@@ -316,24 +318,47 @@ pub struct BusyFacts<'a> {
     pub active_uid: Option<&'a str>,
     /// Non-handover holds for a pod with this name.
     pub holds: Vec<&'a HoldView>,
+    /// The drain state of the pod's node.
+    pub node: NodeDrain,
 }
 
 /// The rule that governs a pod, and the rule's inputs.
 pub struct GovernedPod<'a> {
-    /// The rule's index.
-    pub rule_index: usize,
+    /// The rule's index. `None` for a rule of the default policy.
+    pub rule_index: Option<usize>,
     pub rule: &'a Rule,
     /// The objects from which the rule computes the pod's state.
     pub inputs: StateInputs<'a>,
     /// Number of other unfinished, governed pods with the same controller. 0 unless the rule can delete the controller.
     pub siblings: usize,
-    /// The drain state of the pod's node.
-    pub node: NodeDrain,
     /// The known eviction client that tainted the pod's node.
     pub tainted_by: Option<&'static belay_holds::evictors::Evictor>,
 }
 
-impl GovernedPod<'_> {
+impl<'a> GovernedPod<'a> {
+    fn by_default_policy(rule: &'a Rule, pod: &'a BusyPod, default: &'a DefaultInputs<'a>) -> Self {
+        Self {
+            rule_index: None,
+            rule,
+            inputs: StateInputs {
+                default: Some(default),
+                ..StateInputs::new(pod, OwnerLookup::NotConfigured)
+            },
+            siblings: 0,
+            tainted_by: default.removal.and_then(|removal| removal.tainted_by),
+        }
+    }
+
+    /// Returns whether a drain can hold the pod, or make it wait for its turn, although another eviction would not.
+    fn depends_on_signal(&self, now: Timestamp) -> bool {
+        let spec = &self.rule.spec;
+        if !self.rule.is_default {
+            return spec.wait_for == WaitFor::StatefulSet && spec.on_busy == OnBusy::Hold;
+        }
+        let reason = evaluate_state(self.rule, &self.inputs, now).reason;
+        !matches!(reason, StateReason::Exempt(_) | StateReason::NotReady)
+    }
+
     fn is_busy_or_starting(&self, now: Timestamp) -> bool {
         use belay_busy_rules::State::{Busy, Starting};
 
@@ -349,22 +374,83 @@ impl Index {
         &self.rules
     }
 
-    /// Calls `query` with a pod's busy facts, under the read lock.
-    pub fn busy<R>(&self, key: &PodKey, query: impl FnOnce(BusyFacts<'_>) -> R) -> R {
+    /// Calls `query` with a pod's busy facts, under the read lock. With a `scope`, a rule of the default policy can govern
+    /// a pod that no configured rule selects, unless Belay's controller is stopped.
+    pub fn busy<R>(
+        &self,
+        key: &PodKey,
+        scope: Option<DefaultScope<'_>>,
+        query: impl FnOnce(BusyFacts<'_>) -> R,
+    ) -> R {
         let state = self.state.read();
-        let governed = state.governed_pod(key, &self.rules);
-        let hold_names = state.busy.holds_by_pod.get(key).into_iter().flatten();
-        let holds = hold_names
-            .filter_map(|name| get(&state.holds, &key.namespace, name))
-            .collect();
-        let active_uid =
-            get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
+        let pod = get(&state.pods, &key.namespace, &key.name).map(Box::as_ref);
+        let mut governed = state.governed_pod(key, &self.rules);
+        let scope = scope.filter(|_| governed.is_none() && !self.is_controller_stopped(&state));
+        let assumes_drain = scope.is_some_and(|scope| scope.assumes_drain);
 
+        let assumed_removal = assumes_drain.then(NodeRemoval::default);
+        let default = pod.zip(scope).and_then(|(pod, scope)| {
+            let removal = state.hard_removal(pod).or(assumed_removal.as_ref());
+            state.default_inputs(pod, removal, scope)
+        });
+        let default_rule = default.as_ref().map(|it| (it.rule(), it.busy_pod()));
+        if let (Some(default), Some((rule, pod))) = (&default, &default_rule) {
+            governed = Some(GovernedPod::by_default_policy(rule, pod, default));
+        }
+
+        let waits_for_members = governed
+            .as_ref()
+            .is_some_and(|it| it.rule.spec.wait_for == WaitFor::StatefulSet);
+        let members = match pod {
+            Some(pod) if waits_for_members => state.members_of(pod, assumes_drain),
+            _ => None,
+        };
+        if let (Some(governed), Some((members, departures))) = (&mut governed, &members) {
+            governed.inputs.members = Some(members);
+            governed.inputs.departures = departures.clone();
+        }
+
+        let node = match state.drain_state_of(pod, governed.as_ref()) {
+            NodeDrain::None if assumes_drain => NodeDrain::Cordoned,
+            node => node,
+        };
+        let hold_names = state.busy.holds_by_pod.get(key).into_iter().flatten();
         query(BusyFacts {
             governed,
-            active_uid,
-            holds,
+            active_uid: pod.filter(|pod| pod.is_active()).map(|pod| &*pod.uid),
+            holds: hold_names
+                .filter_map(|name| get(&state.holds, &key.namespace, name))
+                .collect(),
+            node,
         })
+    }
+
+    /// Returns a job or a member whose eviction depends on its node's removal signal, if the cache shows no such signal.
+    pub fn governed_pod_without_signal(
+        &self,
+        key: &PodKey,
+        policy: &DefaultPolicy,
+        now: Timestamp,
+    ) -> Option<PodView> {
+        let pod = {
+            let state = self.state.read();
+            let pod = get(&state.pods, &key.namespace, &key.name)?;
+            if pod.node.is_none() || !pod.is_job_or_member() || state.hard_removal(pod).is_some() {
+                return None;
+            }
+            (**pod).clone()
+        };
+
+        let scope = DefaultScope {
+            policy,
+            assumes_drain: true,
+            now,
+        };
+        let is_affected = |governed: GovernedPod<'_>| governed.depends_on_signal(now);
+        self.busy(key, Some(scope), |facts| {
+            facts.governed.is_some_and(is_affected)
+        })
+        .then_some(pod)
     }
 
     /// Calls `query` with the cached owner of a pod that is being created.
@@ -401,12 +487,13 @@ impl Index {
         is_known: impl Fn(usize) -> bool,
         now: Timestamp,
     ) -> Vec<(String, String)> {
-        let may_be_busy =
-            |pod: GovernedPod<'_>| !is_known(pod.rule_index) || pod.is_busy_or_starting(now);
+        let may_be_busy = |pod: GovernedPod<'_>| {
+            !pod.rule_index.is_some_and(&is_known) || pod.is_busy_or_starting(now)
+        };
 
         self.busy_pods()
             .into_iter()
-            .filter(|key| self.busy(key, |facts| facts.governed.is_some_and(may_be_busy)))
+            .filter(|key| self.busy(key, None, |facts| facts.governed.is_some_and(may_be_busy)))
             .map(|key| (key.namespace.into(), key.name.into()))
             .collect()
     }
@@ -424,12 +511,6 @@ impl Index {
             .chain(state.busy.with_hints.iter().cloned())
             .collect()
     }
-}
-
-/// Returns the pod's UID, unless the pod is terminating or has finished.
-pub(super) fn uid_if_active(pod: &PodView) -> Option<&str> {
-    let is_active = !pod.terminating && !pod.is_finished();
-    is_active.then_some(&*pod.uid)
 }
 
 /// Finds the pod's hold with this reason.
@@ -455,11 +536,9 @@ impl State {
         let rule = rules.get(rule_index)?;
 
         let inputs = StateInputs {
-            pod,
-            owner: self.busy.lookup_owner(rule, pod),
             linked: self.busy.linked(rule, pod),
             related: self.busy.related.for_pod(rule, pod),
-            members: self.busy.members.for_pod(pod),
+            ..StateInputs::new(pod, self.busy.lookup_owner(rule, pod))
         };
         let node_removal = pod
             .node
@@ -467,19 +546,47 @@ impl State {
             .and_then(|node| self.node_removals.get(node));
 
         Some(GovernedPod {
-            rule_index,
+            rule_index: Some(rule_index),
             rule,
             inputs,
             siblings: self.busy.siblings(rule, pod),
-            node: self.drain_state(pod),
             tainted_by: node_removal.and_then(|removal| removal.tainted_by),
         })
     }
 
-    /// Enqueues the pod if it has non-handover holds, which depend on whether the pod is still active.
-    pub(super) fn enqueue_if_held(&self, key: &PodKey, affected: &mut Affected) {
+    /// Returns the drain state of a pod's node. The watch of a rule's pods can be ahead of the watch of all pods.
+    fn drain_state_of(
+        &self,
+        pod: Option<&PodView>,
+        governed: Option<&GovernedPod<'_>>,
+    ) -> NodeDrain {
+        let group = pod.map(|pod| pod.shutdown.group).unwrap_or_default();
+        match (governed.map(|it| it.inputs.pod), pod) {
+            (Some(pod), _) => {
+                self.drain_state(pod.node.as_deref(), pod.grace_period_seconds, group)
+            }
+            (None, Some(pod)) => self.drain_state(
+                pod.node.as_deref(),
+                Some(pod.shutdown.grace_seconds.into()),
+                group,
+            ),
+            (None, None) => NodeDrain::None,
+        }
+    }
+
+    /// Enqueues the pods whose non-handover holds depend on this version of a pod: the pod itself, and the other members
+    /// of its StatefulSet.
+    pub(super) fn enqueue_held_with(
+        &self,
+        key: &PodKey,
+        pod: Option<&PodView>,
+        affected: &mut Affected,
+    ) {
         if self.busy.holds_by_pod.contains_key(key) {
             affected.pods.push(key.clone());
+        }
+        if let Some(set) = pod.and_then(PodView::stateful_set) {
+            self.enqueue_held_members(&key.namespace, &set.uid, affected);
         }
     }
 
@@ -507,7 +614,6 @@ impl BusyIndex {
             linked,
             linked_to,
             related,
-            members,
             holds_by_pod,
             with_hints,
         } = self;
@@ -519,7 +625,6 @@ impl BusyIndex {
             && linked.values().all(HashMap::is_empty)
             && linked_to.is_empty()
             && related.is_empty()
-            && members.is_empty()
             && holds_by_pod.is_empty()
             && with_hints.is_empty()
     }

@@ -4,7 +4,7 @@
 use belay_holds::action::Action;
 use belay_holds::handover::marks;
 use belay_holds::view::PodView;
-use belay_holds::view::hold::HoldView;
+use belay_holds::view::hold::{HoldReason, HoldView};
 use jiff::Timestamp;
 
 use super::changes::Affected;
@@ -44,9 +44,13 @@ impl State {
 
 impl Index {
     /// Returns the [writes that restore](marks::restore) the marked pods in a namespace that have no handover hold, except
-    /// those that are terminating or that `belay drain` detached.
+    /// those that are terminating, that `belay drain` detached, or whose running job is held.
     pub fn restore_stray_pods(&self, namespace: &str, now: Timestamp) -> Vec<Action> {
         let state = self.state.read();
+        let is_job_held = |pod: &PodView| {
+            let hold = state.hold_of(pod, HoldReason::Busy);
+            pod.has_running_job() && hold.is_some_and(|hold| !hold.status.phase.is_released())
+        };
         let restore = |pod: &PodView| {
             let workload = state
                 .deployment_of(pod)
@@ -57,7 +61,7 @@ impl Index {
         state
             .marked_pods()
             .filter(|(pod, hold)| *pod.namespace == *namespace && hold.is_none())
-            .filter(|(pod, _)| !pod.terminating && !pod.is_drained())
+            .filter(|(pod, _)| !pod.terminating && !pod.is_drained() && !is_job_held(pod))
             .flat_map(|(pod, _)| restore(pod))
             .collect()
     }

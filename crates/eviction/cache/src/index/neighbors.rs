@@ -9,7 +9,7 @@ use belay_holds::order::Group;
 use belay_holds::pinned::AwaitedNeighbor;
 use belay_holds::policy::is_opted_out;
 use belay_holds::view::PodView;
-use belay_holds::view::hold::{HoldView, Outcome};
+use belay_holds::view::hold::{HoldReason, HoldView, Outcome};
 use jiff::Timestamp;
 
 use super::changes::Affected;
@@ -89,21 +89,26 @@ impl State {
         let Some(set) = &pod.replica_set else {
             return false;
         };
-        let names = self.pods_by_set.get(set).into_iter().flatten();
-        names
-            .filter_map(|name| get(&self.pods, &pod.namespace, name))
+        self.pods_of_set(&pod.namespace, set)
             .any(|sibling| sibling.ready_since.is_some() && sibling.node != pod.node)
     }
 
-    /// Returns the holds of pods on a node, except those that were abandoned or completed before its current drain.
-    fn holds_in_drain(&self, node: &str, now: Timestamp) -> impl Iterator<Item = &HoldView> {
+    /// Returns the holds of pods on a node, except those of pinned pods, and those that were abandoned or completed
+    /// before its current drain.
+    pub(super) fn holds_in_drain(
+        &self,
+        node: &str,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &HoldView> {
         let removal = self.node_removals.get(node);
         let drained_since = removal.map_or(now, |removal| removal.since).as_second();
 
         self.holds
             .values()
             .flat_map(HashMap::values)
-            .filter(move |hold| hold.spec.victim_node == node)
+            .filter(move |hold| {
+                hold.spec.victim_node == node && hold.spec.reason != HoldReason::Pinned
+            })
             .filter(|hold| hold.status.outcome != Some(Outcome::Abandoned))
             .filter(move |hold| {
                 let completed_at = hold.status.completed_at;
@@ -119,14 +124,7 @@ impl State {
     ) -> Option<impl Iterator<Item = &PodView>> {
         let deployment = self.deployment_of_set(set_uid)?;
         self.protection(deployment, default)?;
-
-        let pods = self.pods.get(deployment.namespace.as_str())?;
-        let names = self.pods_by_set.get(set_uid)?;
-        Some(
-            names
-                .iter()
-                .filter_map(|name| pods.get(name).map(Box::as_ref)),
-        )
+        Some(self.pods_of_set(&deployment.namespace, set_uid))
     }
 }
 
@@ -151,6 +149,11 @@ impl Index {
             pod: (**pod).clone(),
             removal: removal.cloned(),
         })
+    }
+
+    /// Returns whether a pod has the EvictionHold that records its wait as a pinned pod.
+    pub fn has_pinned_hold(&self, pod: &PodView) -> bool {
+        self.state.read().hold_of(pod, HoldReason::Pinned).is_some()
     }
 
     /// Returns the pods on a node that are terminating or had a hold in this drain, except those that have finished or
@@ -191,6 +194,12 @@ impl Index {
             .filter(|pod| pod.node.as_deref() == Some(node))
             .map(|pod| PodKey::new(&pod.namespace, &pod.name))
             .chain(state.busy.selected_on(node))
+            .chain(
+                state
+                    .owned_pods
+                    .on(node)
+                    .filter(|pod| state.is_covered(&pod.namespace, default)),
+            )
             .collect()
     }
 }

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use belay_busy_rules::BusyPod;
 use belay_busy_rules::reconcile::NodeDrain;
 use belay_holds::node_removal::{NodeRemoval, Signals, evaluate_signals};
+use belay_holds::order::Group;
 use belay_holds::view::{NodeView, PodView};
 use belay_kube_rules::labels::CONTROL_PLANE;
 use belay_kube_rules::taints::{NOT_READY, REMOVING};
@@ -16,7 +16,7 @@ use jiff::Timestamp;
 
 use super::changes::{Affected, Indexed};
 use super::terminations::TerminationSource;
-use super::{Index, State, add_to_set, get};
+use super::{Index, State, add_to_set};
 use crate::project::node_claim::BINDING_TIME;
 
 /// A node and the time at which it was observed.
@@ -108,20 +108,18 @@ impl Nodes {
 }
 
 impl State {
-    /// Returns the drain state of a busy pod's node.
-    pub(super) fn drain_state(&self, pod: &BusyPod) -> NodeDrain {
-        let node = pod.node.as_deref();
-
-        if let Some(removal) = node.and_then(|node| self.node_removals.get(node)) {
-            let group = get(&self.pods, &pod.namespace, &pod.name)
-                .map(|pod| pod.shutdown.group)
-                .unwrap_or_default();
-            if let Some(deadline) = removal.until_for(pod.grace_period_seconds, group) {
-                return NodeDrain::Terminating { deadline };
-            }
+    /// Returns the drain state of a node, for a pod with this grace period and group.
+    pub(super) fn drain_state(
+        &self,
+        node: Option<&str>,
+        grace_period_seconds: Option<i64>,
+        group: Group,
+    ) -> NodeDrain {
+        let removal = node.and_then(|node| self.node_removals.get(node));
+        match removal.and_then(|removal| removal.until_for(grace_period_seconds, group)) {
+            Some(deadline) => NodeDrain::Terminating { deadline },
+            None => self.nodes.drain_state(node),
         }
-
-        self.nodes.drain_state(node)
     }
 
     /// Indexes the pod by its node and by its ReplicaSet.

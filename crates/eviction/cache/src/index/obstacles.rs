@@ -1,13 +1,13 @@
-//! State that shows why a handover or a hold does not apply: volumes that only one node can mount, opt-in annotations
-//! that have no effect, and StatefulSets that opt out.
+//! State that shows why a handover or a hold does not apply: volumes that only one node can mount, and opt-in
+//! annotations that have no effect.
 
 use belay_holds::action::Reference;
 use belay_holds::policy;
-use belay_holds::view::{DeploymentView, ObjectRef, PodView};
+use belay_holds::view::{DeploymentView, PodView};
 
 use super::changes::{Affected, Indexed};
 use super::{Index, State, get, insert, remove};
-use crate::project::{StatefulSet, VolumeClaim};
+use crate::project::VolumeClaim;
 
 impl State {
     /// Returns the first of a Deployment's claims that only one node can mount.
@@ -23,15 +23,6 @@ impl State {
             return policy::annotation_error(deployment);
         }
         self.stateful_set_of(pod)?.annotation_error.clone()
-    }
-
-    /// Returns a pod's StatefulSet if it has the handover annotation. The pod's name is `<set>-<ordinal>`.
-    pub(super) fn stateful_set_of(&self, pod: &PodView) -> Option<&StatefulSet> {
-        let (set, _) = pod
-            .name
-            .rsplit_once('-')
-            .filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
-        get(&self.stateful_sets, &pod.namespace, set)
     }
 }
 
@@ -88,38 +79,5 @@ impl Indexed for VolumeClaim {
             .policies
             .extend(state.exclusive_claims.keys().cloned());
         affected.add_workloads_in_handover(state, None);
-    }
-}
-
-impl Indexed for StatefulSet {
-    fn clear(state: &mut State) {
-        state.stateful_sets.clear();
-    }
-
-    fn put(self, state: &mut State, affected: &mut Affected) {
-        if self.annotation_error.is_none() && !self.is_opted_out {
-            return self.take(state, affected);
-        }
-
-        let ObjectRef {
-            namespace, name, ..
-        } = self.object.clone();
-        insert(&mut state.stateful_sets, &namespace, &name, self);
-        affected.policies.push(namespace.into());
-    }
-
-    fn take(self, state: &mut State, affected: &mut Affected) {
-        let ObjectRef {
-            namespace, name, ..
-        } = self.object;
-        if remove(&mut state.stateful_sets, &namespace, &name).is_some() {
-            affected.policies.push(namespace.into());
-        }
-    }
-
-    fn enqueue_for_relist(state: &State, affected: &mut Affected) {
-        affected
-            .policies
-            .extend(state.stateful_sets.keys().cloned());
     }
 }

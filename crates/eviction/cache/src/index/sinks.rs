@@ -6,8 +6,8 @@ use std::sync::Arc;
 use belay_holds::view::hold::{HoldReason, HoldView};
 use belay_holds::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
 
-use super::busy::uid_if_active;
 use super::changes::{Affected, Indexed};
+use super::members::OwnedPods;
 use super::neighbors::ordering_node;
 use super::{
     Index, PodKey, Policy, State, WorkloadKey, add_to_set, get, insert, remove, remove_from_set,
@@ -42,6 +42,8 @@ impl Indexed for PodView {
         state.pods_by_set.clear();
         state.sets_by_node.clear();
         state.ordered_pods.clear();
+        state.owned_pods = OwnedPods::default();
+        state.stranded.forget_unschedulable_pods();
         state.busy.with_hints.clear();
         state.marked_pods.clear();
     }
@@ -50,14 +52,19 @@ impl Indexed for PodView {
         let key = PodKey::new(&self.namespace, &self.name);
         state.set_has_hints(key.clone(), self.has_busy_hints, affected);
         state.set_marked(&key, self.hold_mark.is_some(), affected);
-        state.track_stranded(&key, &self, false);
 
         // These checks compare the pod with its cached version, so they must run before it is stored.
+        state.track_stranded(&self, false);
         affected.removals.extend(state.removal(&self));
         let cached = get(&state.pods, &self.namespace, &self.name);
-        if cached.and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
-            state.enqueue_if_held(&key, affected);
+        if cached.is_none_or(|cached| **cached != self) {
+            state.enqueue_held_with(&key, cached.map(Box::as_ref), affected);
+            state.enqueue_held_with(&key, Some(&self), affected);
         }
+        if let Some(cached) = cached {
+            state.owned_pods.remove(cached);
+        }
+        state.owned_pods.add(&self);
 
         if let Some(set) = &self.replica_set {
             affected.add_owner_of_set(state, set);
@@ -174,12 +181,14 @@ fn is_up_to_date(index: &Index, pod: &PodView) -> bool {
 
 fn take_pod(state: &mut State, namespace: &str, name: &str, affected: &mut Affected) {
     let key = PodKey::new(namespace, name);
-    state.enqueue_if_held(&key, affected);
+    let cached = get(&state.pods, namespace, name);
+    state.enqueue_held_with(&key, cached.map(Box::as_ref), affected);
     state.set_marked(&key, false, affected);
     state.set_has_hints(key.clone(), false, affected);
 
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
-        state.track_stranded(&key, &pod, true);
+        state.track_stranded(&pod, true);
+        state.owned_pods.remove(&pod);
         state.move_ordered_pod(
             [&pod.namespace, &pod.name],
             ordering_node(&pod),
@@ -377,11 +386,19 @@ impl Indexed for HoldView {
         state.holds.clear();
         state.holds_by_workload.clear();
         state.busy.holds_by_pod.clear();
+        state.hold_queues.clear();
     }
 
     fn put(self, state: &mut State, affected: &mut Affected) {
         forget_hold(state, &self, affected);
         enqueue_for_hold(&self, affected);
+        state.update_queue(&self, false, affected);
+        if self.spec.reason == HoldReason::Busy && state.marked_pods.contains(&victim_of(&self)) {
+            // The release of a job ends its lease.
+            affected
+                .workloads
+                .push(WorkloadKey::for_stray_pods(&self.namespace));
+        }
 
         let name: Box<str> = self.name.as_str().into();
         match self.spec.reason {
@@ -398,6 +415,7 @@ impl Indexed for HoldView {
 
     fn take(self, state: &mut State, affected: &mut Affected) {
         forget_hold(state, &self, affected);
+        state.update_queue(&self, true, affected);
         state.enqueue_marked_pods(affected);
     }
 

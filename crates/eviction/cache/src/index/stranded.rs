@@ -4,14 +4,16 @@
 //! controllers lost a pod on each node that is being removed. It recognizes a controller's pods by their names, which
 //! differ only in the last part.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use belay_holds::handover::plan::OutlookQuery;
-use belay_holds::view::PodView;
+use belay_holds::node_removal::NodeRemoval;
+use belay_holds::time::later;
+use belay_holds::view::{Job, PodView};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Index, PodKey, State, WorkloadKey, get};
+use super::{Index, PodKey, State, WorkloadKey, add_to_set, get, remove_from_set};
 
 /// How long before Belay observes a drain its first replacement pod can have been created.
 const OBSERVATION_LAG: SignedDuration = SignedDuration::from_secs(10);
@@ -24,10 +26,15 @@ const BATCH_DURATION: SignedDuration = SignedDuration::from_hours(1);
 pub(super) struct Stranded {
     /// The name prefixes of the pods that have left each node.
     departed: HashMap<Arc<str>, HashSet<PodKey>>,
-    unschedulable: HashSet<PodKey>,
+    /// The creation times and names of the unschedulable pods, by their name prefix.
+    unschedulable: HashMap<PodKey, BTreeSet<(Timestamp, Arc<str>)>>,
 }
 
 impl Stranded {
+    pub(super) fn forget_unschedulable_pods(&mut self) {
+        self.unschedulable.clear();
+    }
+
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.unschedulable.is_empty()
@@ -43,20 +50,36 @@ fn name_prefix(pod: &PodView) -> PodKey {
     PodKey::new(&pod.namespace, prefix)
 }
 
+/// Returns whether a pod that leaves gets a replacement. A job gets none if it has ended, or if its owner deletes it.
+fn is_replaced(pod: &PodView) -> bool {
+    match &pod.job {
+        Some(Job::Ended { .. }) => false,
+        Some(Job::Running(_)) => pod.shutdown.is_evicted,
+        None => pod.shutdown.is_evicted || !pod.is_finished(),
+    }
+}
+
 impl State {
     /// Records whether a pod is unschedulable, and whether it is leaving a node that has a removal signal. If
-    /// `is_deleted`, `pod` is its last state.
-    pub(super) fn track_stranded(&mut self, key: &PodKey, pod: &PodView, is_deleted: bool) {
+    /// `is_deleted`, `pod` is its last state. Otherwise the cache still has the previous one.
+    pub(super) fn track_stranded(&mut self, pod: &PodView, is_deleted: bool) {
         let stranded = &mut self.stranded;
+        let previous = get(&self.pods, &pod.namespace, &pod.name).map_or(pod, Box::as_ref);
+        let entry = |pod: &PodView| (pod.created_at, Arc::clone(&pod.name));
+        if previous.unschedulable {
+            remove_from_set(
+                &mut stranded.unschedulable,
+                &name_prefix(pod),
+                &entry(previous),
+            );
+        }
         let is_leaving = is_deleted || pod.terminating;
         if pod.unschedulable && !is_leaving {
-            stranded.unschedulable.insert(key.clone());
-        } else {
-            stranded.unschedulable.remove(key);
+            add_to_set(&mut stranded.unschedulable, name_prefix(pod), entry(pod));
         }
 
         let Some(node) = &pod.node else { return };
-        if !is_leaving || !self.node_removals.contains_key(node) {
+        if !is_leaving || !is_replaced(pod) || !self.node_removals.contains_key(node) {
             return;
         }
 
@@ -82,11 +105,44 @@ impl State {
 
     /// Returns whether a pod was recently stranded by the drain of a node that can return. Tools that drain a batch of
     /// nodes uncordon none of them until all are drained.
-    fn is_stranded_by_batch(&self, pod: &PodView, requested_at: Timestamp) -> bool {
+    pub(super) fn is_stranded_by_batch(&self, pod: &PodView, requested_at: Timestamp) -> bool {
         let is_recent = requested_at.duration_since(pod.created_at) < BATCH_DURATION;
         is_recent
             && self.node_removals.iter().any(|(node, removal)| {
                 removal.can_return() && self.replaces_pod_of(pod, node, removal.since)
+            })
+    }
+
+    /// Returns since when an evicted pod has been unschedulable, if it may need the node with this signal back. It has
+    /// left that node, or another one of the same batch. A pod that was stranded earlier could not use the node.
+    pub(super) fn needed_back_since(&self, removal: &NodeRemoval) -> Option<Timestamp> {
+        let oldest_replacement = |prefix: &PodKey, other: &NodeRemoval| {
+            let earliest = later(other.since.max(removal.since), -OBSERVATION_LAG);
+            let pods = self.stranded.unschedulable.get(prefix)?;
+            let (created_at, _) = pods.range((earliest, Arc::default())..).next()?;
+            Some(*created_at)
+        };
+
+        let departed = self.stranded.departed.iter();
+        departed
+            .filter_map(|(node, prefixes)| Some((self.node_removals.get(node)?, prefixes)))
+            .filter(|(other, _)| other.can_return())
+            .flat_map(|(other, prefixes)| {
+                prefixes
+                    .iter()
+                    .filter_map(|prefix| oldest_replacement(prefix, other))
+            })
+            .min()
+    }
+
+    fn unschedulable_pods(&self) -> impl Iterator<Item = &PodView> {
+        self.stranded
+            .unschedulable
+            .iter()
+            .flat_map(|(prefix, pods)| {
+                pods.iter().filter_map(|(_, name)| {
+                    get(&self.pods, &prefix.namespace, name).map(Box::as_ref)
+                })
             })
     }
 
@@ -137,10 +193,7 @@ impl Index {
         };
 
         state
-            .stranded
-            .unschedulable
-            .iter()
-            .filter_map(|key| get(&state.pods, &key.namespace, &key.name))
+            .unschedulable_pods()
             .filter(|pod| !query.unschedulable.contains(&*pod.uid))
             .filter(|pod| replaces_evicted_pod(pod))
             .map(|pod| pod.created_at)

@@ -2,9 +2,11 @@
 
 mod autoscalers;
 mod changes;
+mod default_rules;
 mod new_pods;
 mod nodes;
 mod stranded;
+mod upgrades;
 
 use belay_holds::view::{
     AutoscalerView, NodeView, ObjectRef, PodPhase, ScaleDownMark, ScalerKind, surge,
@@ -61,6 +63,9 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         unready_since: None,
         has_busy_hints: false,
         is_busy: false,
+        owner: None,
+        job: None,
+        is_opted_out: false,
         scale_down_mark: ScaleDownMark::Free,
         startup: belay_holds::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,

@@ -317,16 +317,21 @@ impl State {
             .collect()
     }
 
-    fn pods_of(&self, replica_sets: &[&ReplicaSetView]) -> Vec<&PodView> {
-        let mut pods = Vec::new();
-        for set in replica_sets {
-            for name in self.pods_by_set.get(&*set.uid).into_iter().flatten() {
-                if let Some(pod) = get(&self.pods, &set.namespace, name) {
-                    pods.push(&**pod);
-                }
-            }
-        }
-        pods
+    pub(super) fn pods_of(&self, replica_sets: &[&ReplicaSetView]) -> Vec<&PodView> {
+        let sets = replica_sets.iter();
+        sets.flat_map(|set| self.pods_of_set(&set.namespace, &set.uid))
+            .collect()
+    }
+
+    /// Returns the pods of the ReplicaSet with this UID, sorted by name.
+    pub(super) fn pods_of_set<'a>(
+        &'a self,
+        namespace: &str,
+        uid: &str,
+    ) -> impl Iterator<Item = &'a PodView> + use<'a> {
+        let names = self.pods_by_set.get(uid).into_iter().flatten();
+        let in_namespace = self.pods.get(namespace);
+        names.filter_map(move |name| in_namespace?.get(name).map(Box::as_ref))
     }
 
     /// Returns the Deployment with its ReplicaSets, their pods, the state of the pods' nodes, and its autoscaler. The
@@ -438,7 +443,11 @@ impl State {
     }
 
     pub(super) fn handover_hold(&self, pod: &PodView) -> Option<&HoldView> {
-        let name = hold_name(HoldReason::Handover, &pod.name, &pod.uid);
+        self.hold_of(pod, HoldReason::Handover)
+    }
+
+    pub(super) fn hold_of(&self, pod: &PodView, reason: HoldReason) -> Option<&HoldView> {
+        let name = hold_name(reason, &pod.name, &pod.uid);
         get(&self.holds, &pod.namespace, &name).filter(|hold| hold.spec.victim_uid == *pod.uid)
     }
 
@@ -451,6 +460,15 @@ impl State {
 }
 
 impl Index {
+    /// Returns whether the Deployment of Belay's controller is scaled to zero.
+    pub(super) fn is_controller_stopped(&self, state: &State) -> bool {
+        let controller = self
+            .controller
+            .as_deref()
+            .and_then(|key| state.deployment(key));
+        controller.is_some_and(|controller| controller.replicas == 0)
+    }
+
     /// Calls `query` with the facts from which a pod's eviction is decided. `query` runs under the index's read lock.
     pub fn with_eviction_facts<R>(
         &self,
@@ -473,14 +491,10 @@ impl Index {
             Some(_) => None,
             None => state.annotation_error_for(victim),
         };
-        let controller = self
-            .controller
-            .as_deref()
-            .and_then(|key| state.deployment(key));
 
         query(&Facts {
             opt_in_error: opt_in_error.as_deref(),
-            controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
+            controller_is_stopped: self.is_controller_stopped(&state),
             assumes_drain: false,
             synced,
             victim: Some(victim),
@@ -629,7 +643,7 @@ impl Index {
         });
     }
 
-    /// Enqueues the policy reconcile of every namespace that has a policy, a workload or an annotated StatefulSet.
+    /// Enqueues the policy reconcile of every namespace that has a policy, a workload or a StatefulSet.
     pub fn enqueue_policies(&self) {
         let Some(dirty) = &self.dirty else { return };
 

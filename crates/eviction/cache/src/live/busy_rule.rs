@@ -10,7 +10,7 @@ use belay_holds::view::hold::{HoldReason, HoldView};
 use jiff::Timestamp;
 
 use super::pods::{LiveFacts, LiveReader};
-use crate::index::{BusyFacts, Index, PodKey, find_hold};
+use crate::index::{BusyFacts, DefaultScope, Index, PodKey, find_hold};
 use crate::rule_health::RuleHealth;
 
 /// The context for evaluating a pod's busy rule.
@@ -22,6 +22,8 @@ pub struct BusyRuleCheck<'a> {
     pub live: Option<&'a LiveReader>,
     /// The cluster-wide eviction settings.
     pub rules: &'a hold::Rules,
+    /// `None` if the default policy's rules do not apply.
+    pub default: Option<DefaultScope<'a>>,
     pub now: Timestamp,
 }
 
@@ -29,7 +31,7 @@ pub struct BusyRuleCheck<'a> {
 struct CachedDecision {
     step: Step,
     pod: BusyPod,
-    rule_index: usize,
+    rule_index: Option<usize>,
 }
 
 impl BusyRuleCheck<'_> {
@@ -59,25 +61,25 @@ impl BusyRuleCheck<'_> {
         request: &hold::Request<'_>,
         mut decide: impl FnMut(&Facts<'_>) -> Step,
     ) -> Option<Step> {
-        if self.index.rules().is_empty() {
+        if self.index.rules().is_empty() && self.default.is_none() {
             return None;
         }
 
         let key = PodKey::new(request.namespace, request.name);
-        let cached = self
-            .index
-            .busy(&key, |cached| self.decide_from_cache(cached, &mut decide))?;
+        let cached = self.index.busy(&key, self.default, |cached| {
+            self.decide_from_cache(cached, &mut decide)
+        })?;
         let Step::ReadLive = cached.step else {
             return Some(cached.step);
         };
 
-        let rule = self.index.rules().get(cached.rule_index)?;
+        let rule = self.index.rules().get(cached.rule_index?)?;
         let live_result = match self.live {
             Some(live) => live.read(rule, &cached.pod, self.now).await,
             None => Err("no connection to an API server".to_owned()),
         };
 
-        self.index.busy(&key, |cached| {
+        self.index.busy(&key, None, |cached| {
             let facts = facts_after_read(rule, cached, &live_result)?;
             Some(decide(&facts))
         })
@@ -88,31 +90,38 @@ impl BusyRuleCheck<'_> {
         cached: BusyFacts<'_>,
         decide: impl FnOnce(&Facts<'_>) -> Step,
     ) -> Option<CachedDecision> {
-        let governed = cached.governed?;
+        let governed = cached.governed.as_ref()?;
         let rule_index = governed.rule_index;
         let pod = governed.inputs.pod.clone();
 
-        let readiness = match governed.rule.spec.related {
+        let readiness = match (rule_index, &governed.rule.spec.related) {
+            (None, _) => Ok(()),
             // No live read confirms related objects, so an input watch that keeps failing is treated as unsynced.
-            Some(_) => self.health.inputs_current(rule_index),
-            None => self.health.inputs_ready(rule_index),
+            (Some(rule_index), Some(_)) => self.health.inputs_current(rule_index),
+            (Some(rule_index), None) => self.health.inputs_ready(rule_index),
         };
         let source = match &readiness {
             Ok(()) => ReadSource::Cached,
             Err(problem) => ReadSource::Unsynced(problem),
         };
 
-        let step = decide(&Facts {
-            node: governed.node,
-            tainted_by: governed.tainted_by,
-            ..facts(governed.rule, governed.inputs, &cached.holds, source)
-        });
+        let step = decide(&cached_facts(cached, source)?);
         Some(CachedDecision {
             step,
             pod,
             rule_index,
         })
     }
+}
+
+/// Returns the facts for a pod from the cache alone, or `None` if no rule governs the pod.
+pub fn cached_facts<'a>(cached: BusyFacts<'a>, source: ReadSource<'a>) -> Option<Facts<'a>> {
+    let governed = cached.governed?;
+    Some(Facts {
+        node: cached.node,
+        tainted_by: governed.tainted_by,
+        ..facts(governed.rule, governed.inputs, &cached.holds, source)
+    })
 }
 
 /// Combines a live read with the cache. Returns `None` if the read failed and no rule governs the pod any more.
@@ -137,6 +146,7 @@ fn facts_after_read<'a>(
             let inputs = StateInputs {
                 related: governed.inputs.related,
                 members: live.members.or(governed.inputs.members),
+                departures: governed.inputs.departures,
                 ..live
             };
             (inputs, ReadSource::Live)
@@ -145,7 +155,7 @@ fn facts_after_read<'a>(
     };
 
     Some(Facts {
-        node: governed.node,
+        node: cached.node,
         tainted_by: governed.tainted_by,
         ..facts(rule, inputs, &cached.holds, source)
     })
@@ -160,10 +170,9 @@ pub fn facts<'a>(
     read_source: ReadSource<'a>,
 ) -> Facts<'a> {
     let hold_with = |reason| find_hold(holds, reason, inputs.pod);
-    let of_earlier_pods = holds
-        .iter()
-        .copied()
-        .filter(|hold| *hold.spec.victim_uid != *inputs.pod.uid);
+    let of_earlier_pods = holds.iter().copied().filter(|hold| {
+        *hold.spec.victim_uid != *inputs.pod.uid && hold.spec.reason != HoldReason::Pinned
+    });
 
     Facts {
         rule,

@@ -1,6 +1,6 @@
 //! Live reads of a StatefulSet's pods. The cache may not show an eviction that was just allowed.
 
-use belay_busy_rules::members::{Condition, Members};
+use belay_busy_rules::members::{Condition, Member, Members, ordinal};
 use belay_busy_rules::{BusyPod, Owner};
 use futures::future::try_join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -10,7 +10,7 @@ use kube::{Api, Client};
 use serde::Deserialize;
 
 use super::placement::member_needs_node;
-use crate::project::member::member;
+use crate::project;
 use crate::subset::PodSubset;
 
 /// Maximum number of pods to list for one eviction request.
@@ -45,13 +45,16 @@ pub(super) async fn read(
     let mut members = Members::new();
     let mut unscheduled = Vec::new();
     for listed in pods {
-        let listed = member(&listed);
-        let Some((_, ordinal)) = listed.slot.filter(|(uid, _)| *uid == set.uid) else {
+        let listed = project::pod(&listed, false);
+        let is_member = listed
+            .stateful_set()
+            .is_some_and(|owner| *owner.uid == *set.uid);
+        let (true, Some(ordinal)) = (is_member, ordinal(&listed.name)) else {
             continue;
         };
-        members.insert(ordinal, listed.member);
-        if listed.member.condition == Condition::Unscheduled && unscheduled.len() < MAX_UNSCHEDULED
-        {
+        let member = Member::from(&listed);
+        members.insert(ordinal, member);
+        if member.condition == Condition::Unscheduled && unscheduled.len() < MAX_UNSCHEDULED {
             unscheduled.push((ordinal, listed.name));
         }
     }

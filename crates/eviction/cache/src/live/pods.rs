@@ -82,11 +82,10 @@ impl LiveFacts {
         };
 
         StateInputs {
-            pod: &self.pod,
-            owner,
             linked: self.linked.iter().collect(),
             related: self.related.as_deref(),
             members: self.members.as_ref(),
+            ..StateInputs::new(&self.pod, owner)
         }
     }
 }

@@ -11,7 +11,7 @@ use kube::Api;
 use tokio::time::Instant;
 
 use super::pods::LiveReader;
-use crate::index::Index;
+use crate::index::{Index, PodKey};
 use crate::project;
 use crate::settings::Settings;
 use crate::subset::NodeSubset;
@@ -65,17 +65,21 @@ pub async fn await_signal(
     request: &hold::Request<'_>,
     reader: &LiveReader,
 ) -> Option<UnseenSignal> {
+    let key = PodKey::new(request.namespace, request.name);
     let pod_without_signal = || {
-        index.with_eviction_facts(
+        let now = Clock::wall();
+        let of_deployment = index.with_eviction_facts(
             request.namespace,
             request.name,
             &settings.default_policy,
             true,
-            |facts| stale_cache::pod_without_signal(request, facts, Clock::wall()).cloned(),
-        )
+            |facts| stale_cache::pod_without_signal(request, facts, now).cloned(),
+        );
+        of_deployment
+            .or_else(|| index.governed_pod_without_signal(&key, &settings.default_policy, now))
     };
 
-    if !settings.hold_enabled || settings.rules.excludes(request.namespace) {
+    if !settings.hold_enabled || request.dry_run || settings.rules.excludes(request.namespace) {
         return None;
     }
     let pod = pod_without_signal()?;

@@ -106,6 +106,7 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
     let governed = |namespace: &str| {
         index.busy(
             &PodKey::new(namespace, "one"),
+            None,
             |BusyFacts { governed, .. }| {
                 governed.map(|governed| {
                     let owner = match governed.inputs.owner {
@@ -119,7 +120,7 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
     };
     assert_eq!(
         governed("ci"),
-        Some((0, json!({"status": {"busy": true}}), 1)),
+        Some((Some(0), json!({"status": {"busy": true}}), 1)),
         "only the fields that the rule reads"
     );
     assert_eq!(

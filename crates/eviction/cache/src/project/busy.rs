@@ -281,7 +281,7 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
 
 /// Returns when a field was last written: the time of the newest `managedFields` entry that owns it. That is when any
 /// of the manager's fields last changed (`structured-merge-diff`), so the result can be too late but never too early.
-fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
+pub(super) fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
     managed_fields
         .iter()
         .filter(|entry| owns_field(entry, path))

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
+use belay_holds::view::hold::WorkloadRef;
 use belay_holds::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
 
@@ -59,7 +60,7 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
     }
 }
 
-/// An interner for the values that pods, nodes and ReplicaSets share: node names, namespaces, ReplicaSet UIDs and template
+/// An interner for the values that pods, nodes and ReplicaSets share: node names, namespaces, owners and template
 /// hashes.
 ///
 /// A pod can be in two caches, and about 30 pods refer to each node. Values are interned as soon as an object is
@@ -67,6 +68,7 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: InternSet<str>,
+    owners: InternSet<WorkloadRef>,
 }
 
 impl Interner {
@@ -80,6 +82,7 @@ impl Interner {
         self.texts.intern_in_place(&mut view.namespace);
         self.texts.intern_if_set(view.node.as_mut());
         self.texts.intern_if_set(view.replica_set.as_mut());
+        self.owners.intern_if_set(view.owner.as_mut());
         self.texts.intern_if_set(view.template_hash.as_mut());
     }
 

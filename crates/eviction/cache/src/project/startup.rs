@@ -70,7 +70,7 @@ fn is_completed(container: &ContainerStatus) -> bool {
     terminated.is_some_and(|state| state.reason.as_deref() == Some("Completed"))
 }
 
-fn finished_at(container: &ContainerStatus) -> Option<Timestamp> {
+pub(super) fn finished_at(container: &ContainerStatus) -> Option<Timestamp> {
     let terminated = container.state.terminated.as_ref()?;
     terminated.finished_at.as_ref().map(|time| time.0)
 }

@@ -22,6 +22,7 @@ impl From<&Pod> for PodSubset {
         let spec = PodSpec {
             node_name: non_empty(&pod.spec.node_name),
             priority: Some(pod.spec.priority),
+            restart_policy: non_empty(&pod.spec.restart_policy),
             termination_grace_period_seconds: pod.spec.termination_grace_period_seconds,
             tolerations: pod.spec.tolerations.clone(),
             readiness_gates: pod.spec.readiness_gates.clone(),
@@ -98,8 +99,15 @@ impl From<&Workload> for ReplicationControllerSubset {
 
 impl From<&Workload> for StatefulSetSubset {
     fn from(set: &Workload) -> Self {
+        let DeploymentSubset {
+            metadata,
+            spec,
+            status,
+        } = set.into();
         Self {
-            metadata: object_meta(&set.metadata),
+            metadata,
+            spec,
+            status,
         }
     }
 }

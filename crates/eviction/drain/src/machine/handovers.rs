@@ -257,7 +257,7 @@ impl Handover {
     ) -> Flow {
         for action in actions {
             match action {
-                Action::UpdateHold { hold, status } => {
+                Action::UpdateHold { hold, status, .. } => {
                     if let Some(own) = self.holds.iter_mut().find(|own| own.uid == hold.uid) {
                         own.status = status;
                     }

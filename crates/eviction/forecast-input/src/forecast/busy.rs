@@ -208,7 +208,7 @@ async fn evaluate_pod(
         &pod.name,
         "",
         settings,
-        Some(&busy),
+        eviction::BusyRule::Configured(&busy),
         None,
         now,
     );

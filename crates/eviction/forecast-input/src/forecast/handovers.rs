@@ -1,12 +1,13 @@
 //! Runs the webhook's decision for the pods of Deployments and Rollouts: which are held, and which would be after an
 //! opt-in. Each workload gets a small [`Index`] that is dropped afterwards.
 //!
-//! Holds are decided from the state before the first drain. `belay.dev/handover` is not read from pods or StatefulSets.
+//! Holds are decided from the state before the first drain.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use belay_cache::index::{AutoscalerSink, Index, IndexSink, Policy, PolicyTarget, WorkloadKey};
+use belay_cache::project::StatefulSet;
 use belay_cache::project::autoscaler::Autoscaler;
 use belay_cache::subset::{PodSubset, ReplicaSetSubset};
 use belay_cache::{populate, project, subset};
@@ -15,7 +16,9 @@ use belay_forecast::{Facts, HandoverFacts, OPT_IN, PodFacts, Workload, WorkloadK
 use belay_holds::answer::{Allowed, Answer};
 use belay_holds::handover::{detach, drain_command, method};
 use belay_holds::hold;
-use belay_holds::policy::{Mode, OnBlocked, check_extra_pod, check_second_copy, is_opted_out};
+use belay_holds::policy::{
+    Mode, OnBlocked, Unsupported, check_extra_pod, check_second_copy, is_opted_out,
+};
 use belay_holds::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_input::{Related, RelatedKind};
 use belay_kube_rules::eviction::Controller;
@@ -49,6 +52,7 @@ impl Key {
 pub(super) struct Handovers {
     workloads: HashMap<Key, DeploymentView>,
     sets: HashMap<Key, ReplicaSetView>,
+    stateful_sets: HashMap<Key, StatefulSet>,
     /// The autoscalers by their target.
     autoscalers: HashMap<Key, Vec<Autoscaler>>,
     /// The policies by their target. The name is empty for a policy with a selector.
@@ -123,6 +127,12 @@ impl Handovers {
                 self.sets.insert(Key::new(&set.namespace, &set.name), set);
                 return;
             }
+            RelatedKind::StatefulSet => {
+                let set = project::stateful_set(&workload.into());
+                self.stateful_sets
+                    .insert(Key::new(&set.object.namespace, &set.object.name), set);
+                return;
+            }
             _ => return,
         };
         let key = Key::new(&view.namespace, &view.kind.qualified(&view.name));
@@ -149,6 +159,11 @@ impl Handovers {
     /// Returns the workload's Deployment or Rollout, if it is in the input.
     fn find(&self, workload: &Workload) -> Option<(&Key, &DeploymentView)> {
         self.workloads.get_key_value(&key_of(workload)?)
+    }
+
+    pub(super) fn stateful_set(&self, workload: &Workload) -> Option<&StatefulSet> {
+        self.stateful_sets
+            .get(&Key::new(&workload.namespace, &workload.name))
     }
 
     /// Returns the `ignoreEvictors` entries of all policies, in any order.
@@ -255,6 +270,15 @@ impl Handovers {
 
             if let Some(installation) = &with_default_policy {
                 workload.default_policy = uninterrupted_handover(&index, installation, groups, now);
+            }
+
+            if check_second_copy(deployment) == Err(Unsupported::WritableVolume) {
+                let mut read_only = deployment.clone();
+                read_only.template.has_writable_volume = false;
+                let index = self.index(key, &read_only, groups, installation, claims);
+                let installation = with_default_policy.as_ref().unwrap_or(installation);
+                workload.needs_read_only_mount =
+                    uninterrupted_handover(&index, installation, groups, now).is_some();
             }
 
             // If Belay is not installed, the workload's own settings may already enable a handover.
@@ -439,7 +463,7 @@ fn predict_handover(
         &pod.name,
         &installation.evictor,
         settings,
-        None,
+        eviction::BusyRule::None,
         Some(index),
         now,
     );

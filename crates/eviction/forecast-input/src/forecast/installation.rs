@@ -6,6 +6,7 @@ use belay_cache::settings::Settings;
 use belay_cache::subset::selector;
 use belay_config::{Config, ConfigError, Schemas};
 use belay_forecast::BelayState;
+use belay_holds::handover::default_policy::client_without_retries;
 use belay_holds::probe::EVICTION_ENTRY;
 use belay_input::parsing::read_text;
 use belay_input::{Cluster, RelatedKind, Source};
@@ -172,6 +173,21 @@ impl Installation {
             .namespaces
             .extend(namespaces);
         Some(changed)
+    }
+
+    /// Returns whether the default policy holds the eviction client's evictions in a namespace.
+    pub(super) fn has_default_policy_in(&self, namespace: &str) -> bool {
+        let Settings {
+            hold_enabled,
+            rules,
+            default_policy,
+            ..
+        } = &self.settings;
+        *hold_enabled
+            && !rules.excludes(namespace)
+            && !rules.ignores_evictor(&self.evictor)
+            && default_policy.covers_namespace(namespace, false)
+            && client_without_retries(&default_policy.settings, &self.evictor, None).is_none()
     }
 
     /// Returns whether Belay is installed, or is assumed to be.

@@ -1,11 +1,14 @@
-//! Finds the StatefulSet pods that a busy rule holds for the other members. This needs no live cluster.
+//! Finds the StatefulSet pods that a busy rule or the default policy holds for the other members. This needs no live cluster.
 
+use belay_cache::project::StatefulSet;
 use belay_config::MemberRules;
 use belay_forecast::{BusyHold, Facts, Workload};
+use belay_holds::policy::{HANDOVER_ANNOTATION, may_be_opted_out};
 use belay_kube_rules::duration::saturating_seconds;
 use belay_objects::Pod;
 use jiff::Timestamp;
 
+use super::handovers::Handovers;
 use super::indexes::PodIndex;
 use super::installation::Installation;
 
@@ -18,6 +21,8 @@ pub(super) struct Members {
 struct Member {
     position: PodIndex,
     hold: Option<BusyHold>,
+    /// The pod has opted out, or a configured rule selects it.
+    is_exempt_from_default: bool,
     readiness_changed_at: Option<Timestamp>,
 }
 
@@ -53,19 +58,41 @@ impl Members {
         self.pods.push(Member {
             position,
             hold,
+            is_exempt_from_default: may_be_opted_out(pod.metadata.annotation(HANDOVER_ANNOTATION))
+                || self
+                    .rules
+                    .selects(&pod.metadata.namespace, &pod.metadata.labels),
             readiness_changed_at,
         });
     }
 
     /// Sets each member's hold and the age of its readiness. Call this after all namespaces have been added to the
     /// installation, because pods in excluded namespaces get no hold.
-    pub(super) fn apply(self, installation: &Installation, now: Timestamp, facts: &mut Facts) {
+    pub(super) fn apply(
+        self,
+        installation: &Installation,
+        handovers: &Handovers,
+        now: Timestamp,
+        facts: &mut Facts,
+    ) {
+        let policy = &installation.settings.default_policy;
         for member in self.pods {
             let pod = &mut facts.pods[member.position.0];
-            let namespace = &facts.workloads[pod.workload].namespace;
-            if !installation.settings.rules.excludes(namespace) {
+            let workload = &facts.workloads[pod.workload];
+            if !installation.settings.rules.excludes(&workload.namespace) {
                 pod.member_hold = member.hold;
             }
+
+            let is_covered = |set: &StatefulSet| {
+                !set.is_opted_out && !policy.excludes_labels(|| set.all_labels())
+            };
+            if !member.is_exempt_from_default
+                && installation.has_default_policy_in(&workload.namespace)
+                && handovers.stateful_set(workload).is_some_and(is_covered)
+            {
+                pod.majority_limit_seconds = Some(policy.settings.readiness_deadline_seconds);
+            }
+
             pod.readiness_age_seconds = member
                 .readiness_changed_at
                 .map(|time| saturating_seconds(now.duration_since(time).as_secs()));

@@ -108,8 +108,9 @@ impl PinnedPods {
                 *matching == [node]
             };
 
-            let would_stop =
-                pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
+            let would_stop = pod.busy.is_none()
+                && pod.job_wait_seconds.is_none()
+                && pod.handover.is_none_or(|handover| handover.stops_first);
             let is_last = evicts_pinned_last && pod.needs_own_node;
             if is_last && would_stop && !facts.workloads[pod.workload].is_opted_out {
                 pod.pinned = predict_last_pod(installation, view, now);

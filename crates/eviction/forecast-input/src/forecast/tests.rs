@@ -2,6 +2,7 @@ mod busy_pods;
 mod containers;
 mod control_planes;
 mod default_policy;
+mod default_rules;
 mod drain_plan;
 mod members;
 mod ongoing;

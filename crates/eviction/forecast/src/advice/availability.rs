@@ -1,5 +1,6 @@
 //! The advice for workloads that have too few ready pods.
 
+use belay_holds::policy::Unsupported;
 use belay_kube_rules::managers::ManagerKind;
 use belay_kube_rules::operators::Operator;
 use belay_messages::Reason;
@@ -131,6 +132,12 @@ fn exclusive_claim(name: &str) -> String {
 fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     if !inventory.workloads[index].lacks_second_replica() {
         return None;
+    }
+    if inventory.workloads[index].needs_read_only_mount {
+        let advice = Unsupported::WritableVolume.advice();
+        return Some(comment(&format!(
+            "Belay's default policy skips the workload, because {advice}."
+        )));
     }
     let risk = risk_of_second_replica(inventory, index)?;
     Some(comment(&format!(

@@ -366,7 +366,13 @@ impl FindingDraft<'_> {
                 }
             }
             FindingReason::JobInterrupted => Description {
-                message: messages::job_interrupted(workload, inventory.is_drain_command),
+                message: messages::job_interrupted(
+                    workload,
+                    inventory.is_drain_command,
+                    inventory
+                        .job_wait(self.index)
+                        .filter(|_| self.outage.is_none()),
+                ),
                 fix: advice::job_interrupted(inventory, self.index, self.outage.is_some()),
             },
             // Only shortages remain, whose duration is not known when they start.

@@ -88,7 +88,7 @@ impl Change {
             Self::AllowRestart { .. } => "a budget that allows downtime",
             Self::DeleteBudgets { .. } => "only one budget",
             Self::OptIn { .. } => "a handover",
-            Self::AwaitJob { .. } => "the Job finished",
+            Self::AwaitJob { .. } => "a wait for the Job",
         }
     }
 

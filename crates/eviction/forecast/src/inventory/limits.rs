@@ -1,5 +1,6 @@
 //! What the budgets allow, given the workloads of their pods.
 
+use belay_busy_rules::default_policy::majority::required_members;
 use belay_holds::handover::default_policy::reason_to_allow;
 use belay_holds::order::nodes::Stage;
 use belay_holds::policy::{self, BudgetEffect, BudgetLimit};
@@ -188,6 +189,40 @@ impl Inventory<'_> {
         let budgets: Vec<_> = self.budgets.of(pod).iter().map(describe).collect();
         let replicas = self.desired_pods(self.pod(pod).workload);
         BudgetEffect::of(&budgets, replicas, replicas)
+    }
+
+    /// Returns for how many seconds the default policy can hold a workload's running jobs.
+    pub(crate) fn job_wait(&self, workload: usize) -> Option<u32> {
+        let mut pods = self.members(workload).iter();
+        pods.find_map(|pod| self.pod(*pod).job_wait_seconds)
+    }
+
+    /// Returns how many other members must be available before the default policy allows the pod's eviction.
+    pub(crate) fn required_members(&self, pod: PodIndex) -> Option<u32> {
+        let facts = self.pod(pod);
+        let replicas = self.desired_pods(facts.workload);
+        let applies = facts.majority_limit_seconds.is_some()
+            && replicas > 1
+            && self.budgets.of(pod).is_empty();
+        applies.then(|| required_members(replicas as usize) as u32)
+    }
+
+    /// Returns the timeout of the pod's wait for the other members of its StatefulSet, if a rule makes it wait.
+    pub(crate) fn member_limit(&self, pod: PodIndex) -> Option<u32> {
+        let facts = self.pod(pod);
+        match self.required_members(pod) {
+            Some(_) => facts.majority_limit_seconds,
+            None => facts.member_hold.as_ref().map(|hold| hold.limit_seconds),
+        }
+    }
+
+    /// Returns whether the pod has a hold that is long enough for one member to become available.
+    pub(crate) fn hold_covers_recovery(&self, pod: PodIndex) -> bool {
+        let recovery = self.shortest_stop_seconds(pod)
+            + self.startup_seconds(pod)
+            + u64::from(self.workload_of(pod).min_ready_seconds);
+        self.member_limit(pod)
+            .is_some_and(|limit| recovery <= u64::from(limit))
     }
 
     /// Returns the handover that can hold the pod, unless the default policy leaves the pod to its budget.

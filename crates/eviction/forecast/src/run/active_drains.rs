@@ -101,7 +101,6 @@ impl Drains {
 }
 
 /// A drain in progress.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct ActiveDrain {
     /// The position in the forecast's nodes.
     pub(super) entry: usize,
@@ -115,8 +114,8 @@ pub(super) struct ActiveDrain {
     pub(super) rules: ClientRules,
     pub(super) strategy: DrainStrategy,
     pub(super) order: ClientOrder,
-    /// The webhook has held one of the pods.
-    pub(super) has_held: bool,
+    /// When the webhook first held one of the pods.
+    pub(super) held_since: Option<u64>,
     /// How long the client waits for the node to be empty.
     pub(super) timeout: Option<u64>,
     /// The client removes the remaining pods after the timeout.

@@ -64,7 +64,11 @@ impl BlockReporter<'_, '_> {
                     pod,
                     node,
                 ),
-                Denial::Busy | Denial::Detached | Denial::Pinned | Denial::Handover { .. } => {}
+                Denial::Busy
+                | Denial::Job
+                | Denial::Detached
+                | Denial::Pinned
+                | Denial::Handover { .. } => {}
             }
         }
         self.report_budgets(by_budget, node);

@@ -126,7 +126,7 @@ impl<'a> Cluster<'a> {
         if let Stage::Bound(node) = self.pods[pod].stage
             && let Some(drain) = self.drains.get_mut(node)
         {
-            drain.has_held = true;
+            drain.held_since.get_or_insert(self.now);
         }
     }
 

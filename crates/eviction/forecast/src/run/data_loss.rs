@@ -3,7 +3,6 @@
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 
 use super::cluster::Cluster;
-use super::members;
 use super::pods::Cause;
 use super::recorder::Recorder;
 use crate::facts::{OnlyCopy, Storage};
@@ -103,7 +102,7 @@ fn has_data(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
 fn has_data_in_any_order(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
     let has_started = cluster.pods[pod].fast_ready <= cluster.fast_clock.now();
     let is_awaited =
-        !cluster.pods.budgets_of(pod).is_empty() || members::hold_covers_recovery(cluster, pod);
+        !cluster.pods.budgets_of(pod).is_empty() || cluster.inventory.hold_covers_recovery(pod);
     has_data(cluster, pod) && (has_started || is_awaited)
 }
 

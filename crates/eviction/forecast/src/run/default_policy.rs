@@ -45,13 +45,22 @@ pub(super) fn deadline(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
         return None;
     }
 
+    let requested_at = cluster.pods[pod].held_since.unwrap_or(cluster.now);
+    Some(requested_at.saturating_add_signed(harmless_limit(cluster, pod)?.as_secs()))
+}
+
+/// Like [`deadline`], for a job or a StatefulSet's member. Their limits count from the first hold of the node.
+pub(super) fn harmless_until(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
+    let held_since = cluster.drain_of(pod)?.held_since.unwrap_or(cluster.now);
+    Some(held_since.saturating_add_signed(harmless_limit(cluster, pod)?.as_secs()))
+}
+
+fn harmless_limit(cluster: &Cluster<'_>, pod: PodIndex) -> Option<SignedDuration> {
     let limits = [
         client_limit(cluster, pod),
         spot_instance_limit(cluster, pod),
     ];
-    let limit = limits.into_iter().flatten().min()?;
-    let requested_at = cluster.pods[pod].held_since.unwrap_or(cluster.now);
-    Some(requested_at.saturating_add_signed(limit.as_secs()))
+    limits.into_iter().flatten().min()
 }
 
 /// Belay knows the timeout only of a client whose user name it recognizes.

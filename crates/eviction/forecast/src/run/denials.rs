@@ -20,6 +20,8 @@ pub(super) enum Denial {
     Protected(Protection),
     /// A busy rule holds the pod.
     Busy,
+    /// The default policy holds the pod's job.
+    Job,
     /// Another member of the pod's StatefulSet is not available. Like a budget, this can outlast and fail the drain.
     Members,
     /// The pod is detached in the input, and waits for its replacement.
@@ -60,6 +62,7 @@ impl Denial {
         matches!(
             self,
             Self::Busy
+                | Self::Job
                 | Self::Detached
                 | Self::Pinned
                 | Self::Handover { .. }

@@ -10,7 +10,6 @@ use belay_scheduler::drain::{Admission, BudgetIndex, NodeIndex, Obstacle, PodInd
 use super::api_server::ApiServer;
 use super::cluster::Cluster;
 use super::disks::Disks;
-use super::members;
 use super::pods::{Cause, Removal, Stage};
 use super::recorder::Recorder;
 use crate::findings::{Description, Key, SHORTAGES};
@@ -84,7 +83,7 @@ impl Shortages {
         if is_down {
             self.ongoing.insert(key, new_shortage(cluster, pod));
         } else if let Some(overlap) = possible_overlap(cluster, pod)
-            && !members::hold_covers_recovery(cluster, pod)
+            && !inventory.hold_covers_recovery(pod)
         {
             recorder.findings.add_downtime(key, Some(overlap));
             recorder.findings.fewest_ready[workload] = 0;

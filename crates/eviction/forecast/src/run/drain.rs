@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
             rules: client.name.evictor.rules,
             strategy,
             order: client.name.evictor.order,
-            has_held: false,
+            held_since: None,
             timeout,
             forces: client.forces,
             erases_node: client.surge > 0 || strategy.scales_down,

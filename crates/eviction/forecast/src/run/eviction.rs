@@ -23,7 +23,7 @@ impl Run<'_> {
             return;
         }
         let Some(busy) = self.cluster.pods.busy_hold(pod) else {
-            self.check_policy(pod);
+            self.check_job(pod);
             return;
         };
 
@@ -39,6 +39,16 @@ impl Run<'_> {
             Some(&busy.rule),
             limit,
         );
+    }
+
+    /// Holds a job for as long as the default policy can wait for it, and then continues its request.
+    fn check_job(&mut self, pod: PodIndex) {
+        if holds::job_hold_ends(&self.cluster, pod).is_some() {
+            self.cluster.pods[pod].is_certain = false;
+            self.wait(pod, Denial::Job);
+        } else {
+            self.check_policy(pod);
+        }
     }
 
     /// Continues a request that no busy rule holds.
@@ -115,7 +125,6 @@ impl Run<'_> {
         if self.cluster.is_denied_by_budgets(pod) && !self.inventory.may_delete(pod, healthy) {
             self.wait(pod, Denial::BY_BUDGET);
         } else {
-            members::report_simultaneous_evictions(&self.cluster, &mut self.recorder, pod, node);
             self.evict(pod);
         }
     }
@@ -167,7 +176,10 @@ impl Run<'_> {
 
     /// Records that the pod's eviction is denied for now.
     pub(super) fn wait(&mut self, pod: PodIndex, denial: Denial) {
-        if matches!(denial, Denial::Busy | Denial::Members | Denial::Detached) {
+        if matches!(
+            denial,
+            Denial::Busy | Denial::Job | Denial::Members | Denial::Detached
+        ) {
             self.cluster.note_hold(pod);
         }
         self.cluster.denied.set(pod, denial);
@@ -238,6 +250,7 @@ impl Run<'_> {
             {
                 self.release_handover(pod);
             }
+            Some(Denial::Job) => self.check_job(pod),
             Some(Denial::Members) => self.check_budgets(pod),
             Some(Denial::Pinned) if !holds::is_evicted_later(&self.cluster, pod) => {
                 self.check_policy(pod);

@@ -114,8 +114,7 @@ fn remaining_sleep(cluster: &Cluster<'_>, pod: PodIndex) -> u64 {
 /// Returns whether a budget or a hold can delay another eviction until the pod is gone.
 fn is_awaited(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
     let inventory = cluster.inventory;
-    let is_guarded =
-        !inventory.budgets.of(pod).is_empty() || inventory.pod(pod).member_hold.is_some();
+    let is_guarded = !inventory.budgets.of(pod).is_empty() || inventory.member_limit(pod).is_some();
     is_guarded && inventory.delays_replacement(pod)
 }
 
@@ -127,7 +126,7 @@ fn turns_after(cluster: &Cluster<'_>, pod: PodIndex) -> u64 {
 
     let inventory = cluster.inventory;
     let facts = inventory.pod(pod);
-    if facts.member_hold.is_none()
+    if inventory.member_limit(pod).is_none()
         && let Some(budget) = inventory.budgets.of(pod).first()
     {
         let is_selected = |other| inventory.budgets.of(other).contains(budget);

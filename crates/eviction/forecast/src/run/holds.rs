@@ -84,6 +84,7 @@ impl Holds {
                 (second < deadline).then_some(second)
             }
             Denial::Members => Some(members::member_hold_ends(cluster, pod).unwrap_or(cluster.now)),
+            Denial::Job => Some(job_hold_ends(cluster, pod).unwrap_or(cluster.now)),
             Denial::Pinned => (!is_evicted_later(cluster, pod)).then_some(cluster.now),
             _ => None,
         }
@@ -135,6 +136,25 @@ impl Holds {
             .max(after_progress)
             .saturating_sub(STALL_SECONDS - stall)
     }
+}
+
+/// Returns when the default policy stops waiting for a job that does not end, or `None` if it does not hold the pod now.
+pub(super) fn job_hold_ends(cluster: &Cluster<'_>, pod: PodIndex) -> Option<u64> {
+    let wait = cluster.inventory.pod(pod).job_wait_seconds?;
+    let drain = cluster.drain_of(pod)?;
+    if !cluster.pods[pod].is_original() {
+        return None;
+    }
+
+    let timeout = drain.held_since.unwrap_or(cluster.now) + u64::from(wait);
+    let sooner = STALL_SECONDS - wait::stall_wait(true).as_secs().unsigned_abs();
+    let needed_at = match neighbor_stranded_at(cluster, pod) {
+        Some(at) if !drain.erases_node => Some(at - sooner),
+        _ => None,
+    };
+    let limits = [needed_at, default_policy::harmless_until(cluster, pod)];
+    let end = limits.into_iter().flatten().fold(timeout, u64::min);
+    (end > cluster.now).then_some(end)
 }
 
 fn is_last_pod(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
@@ -216,7 +236,7 @@ pub(super) fn is_evicted_later(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
         .remaining
         .iter()
         .filter(|other| **other != pod)
-        .filter_map(|other| active_neighbor(cluster, *other, node, drain.has_held))
+        .filter_map(|other| active_neighbor(cluster, *other, node, drain.held_since.is_some()))
         .any(|neighbor| last_pod.waits_for(neighbor, drain.order))
 }
 
@@ -235,7 +255,7 @@ fn active_neighbor(
     } else {
         match cluster.denied.get(pod)? {
             Denial::Handover { .. } | Denial::Detached => Activity::Held(Cause::Handover),
-            Denial::Busy | Denial::Members => Activity::Held(Cause::Busy),
+            Denial::Busy | Denial::Job | Denial::Members => Activity::Held(Cause::Busy),
             _ => return None,
         }
     };

@@ -1,13 +1,15 @@
-//! The holds of the preset `statefulsets`, and the warning for a drain that needs them.
+//! The holds of the preset `statefulsets` and of the default policy's majority, and the warning for a drain that needs them.
 //!
 //! The length of each wait is the webhook's [`Condition::longest_wait`].
 
 use belay_busy_rules::members::Condition;
+use belay_holds::time::STALL_WAIT;
+use belay_kube_rules::duration::saturating_seconds;
 use belay_scheduler::drain::{NodeIndex, PodIndex};
 use jiff::SignedDuration;
 
 use super::cluster::Cluster;
-use super::grace;
+use super::default_policy;
 use super::pods::Stage;
 use super::recorder::Recorder;
 use crate::findings::Description;
@@ -43,31 +45,58 @@ fn member_wait(cluster: &Cluster<'_>, pod: PodIndex) -> Option<MemberWait> {
     if !replica.is_ready {
         return None;
     }
-    let limit = cluster
-        .inventory
-        .pod(pod)
-        .member_hold
-        .as_ref()?
-        .limit_seconds;
+    let limit = cluster.inventory.member_limit(pod)?;
+    let required = cluster.inventory.required_members(pod);
 
-    let mut latest = None;
-    let mut is_stalled = false;
+    let mut ready = Vec::new();
+    let mut unready = Vec::new();
     for &other in cluster.pods.siblings(pod) {
         // With `OrderedReady`, a member is not created behind one that does not recover.
-        let is_never_created = is_stalled && cluster.pending.uncreated.contains(&other);
+        let is_never_created = !unready.is_empty() && cluster.pending.uncreated.contains(&other);
         if other == pod || is_never_created {
             continue;
         }
-        latest = latest.max(awaited_until(cluster, other, pod, limit));
-        if !cluster.pods[other].is_ready {
-            is_stalled = true;
-        }
+
+        let patience = match required {
+            Some(_) => progress_limit(cluster, other, limit),
+            None => limit,
+        };
+        let ends = if cluster.pods[other].is_ready {
+            &mut ready
+        } else {
+            &mut unready
+        };
+        ends.push(awaited_until(cluster, other, pod, patience));
     }
 
+    ready.sort_unstable();
+    let recovered = match required.and_then(|count| ready.get(count as usize - 1)) {
+        Some(last_required) => *last_required,
+        None => ready.into_iter().chain(unready).max()?,
+    };
+    let timeout = replica.awaits_members_since.unwrap_or(cluster.now) + u64::from(limit);
+    let harmless_until = required.and_then(|_| default_policy::harmless_until(cluster, pod));
     Some(MemberWait {
-        recovered: latest?,
-        deadline: replica.awaits_members_since.unwrap_or(cluster.now) + u64::from(limit),
+        recovered: recovered?,
+        deadline: harmless_until.map_or(timeout, |second| second.min(timeout)),
     })
+}
+
+/// Returns for how long after its removal the default policy waits for a member.
+fn progress_limit(cluster: &Cluster<'_>, member: PodIndex, limit: u32) -> u32 {
+    let is_unplaced = cluster.pending.unplaced.contains(&member);
+    let awaits_drained_node = cluster.pods[member]
+        .removal
+        .and_then(|removal| cluster.drains.get(removal.node))
+        .is_some_and(|drain| !drain.erases_node);
+
+    if is_unplaced && awaits_drained_node {
+        0
+    } else if is_unplaced || !cluster.inventory.becomes_ready(member) {
+        limit.min(saturating_seconds(STALL_WAIT.as_secs()))
+    } else {
+        limit
+    }
 }
 
 /// Returns until when `held` waits for `member`. `None` if that time was before the forecast.
@@ -111,16 +140,6 @@ fn awaited_until(
     }
 }
 
-/// Returns whether the pod has a hold that is long enough for one member to become available.
-pub(super) fn hold_covers_recovery(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
-    let inventory = cluster.inventory;
-    let recovery = inventory.shortest_stop_seconds(pod)
-        + inventory.startup_seconds(pod)
-        + u64::from(inventory.workload_of(pod).min_ready_seconds);
-    let hold = inventory.pod(pod).member_hold.as_ref();
-    hold.is_some_and(|hold| recovery <= u64::from(hold.limit_seconds))
-}
-
 /// Returns whether this eviction can follow that of another member too early. The simulated times do not matter,
 /// because pods can terminate long before their grace period ends.
 pub(super) fn ignores_min_ready(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
@@ -136,59 +155,18 @@ pub(super) fn ignores_min_ready(cluster: &Cluster<'_>, pod: PodIndex) -> bool {
         return false;
     }
 
-    let is_protected = hold_covers_recovery(cluster, pod)
+    // A majority can remain available without the member that was evicted last.
+    let inventory = cluster.inventory;
+    let others = cluster.pods.siblings(pod).len() - 1;
+    let awaits_all = inventory
+        .required_members(pod)
+        .is_none_or(|count| count as usize == others);
+    let is_protected = awaits_all
+        && inventory.hold_covers_recovery(pod)
         && member_wait(cluster, pod).is_none_or(|wait| wait.recovered <= cluster.now);
     let is_removed_member =
         |other: &PodIndex| *other != pod && cluster.pods[*other].removal.is_some();
     !is_protected && cluster.pods.siblings(pod).iter().any(is_removed_member)
-}
-
-/// Reports the shortage that is possible if the members on all draining nodes are evicted with this pod. The
-/// simulation evicts them one at a time, which takes longest, but the webhook can allow simultaneous requests. Only
-/// a budget limits those. Reports nothing for `belay drain`, which checks the other members before each eviction.
-pub(super) fn report_simultaneous_evictions(
-    cluster: &Cluster<'_>,
-    recorder: &mut Recorder<'_>,
-    pod: PodIndex,
-    node: NodeIndex,
-) {
-    let inventory = cluster.inventory;
-    if inventory.pod(pod).member_hold.is_none() {
-        return;
-    }
-    if cluster
-        .drain_of(pod)
-        .is_some_and(|drain| drain.strategy.is_drain_command)
-    {
-        return;
-    }
-
-    let is_requested =
-        |other: &&PodIndex| cluster.pods[**other].is_ready && cluster.drain_of(**other).is_some();
-    let requested = cluster
-        .pods
-        .siblings(pod)
-        .iter()
-        .filter(is_requested)
-        .count() as u32;
-    let together = inventory
-        .budgets
-        .of(pod)
-        .iter()
-        .map(|budget| inventory.allowed_evictions(*budget))
-        .fold(requested, u32::min);
-    if together < 2 {
-        return;
-    }
-
-    let workload = inventory.pod(pod).workload;
-    let downtime = grace::awaited_stop_seconds(cluster, pod) + inventory.startup_seconds(pod);
-    let fewest = cluster.pods.ready_pods(workload) - together;
-    for reason in inventory.shortages_with(pod, fewest) {
-        recorder
-            .findings
-            .add_possible((workload, reason), std::iter::once(node), fewest, downtime);
-    }
 }
 
 /// Reports a pod that still waits for another member at the client's timeout.
@@ -198,16 +176,14 @@ pub(super) fn report_slow_recovery(
     pod: PodIndex,
     node: NodeIndex,
 ) {
-    let Some(hold) = &cluster.inventory.pod(pod).member_hold else {
-        return;
-    };
+    let hold = cluster.inventory.pod(pod).member_hold.as_ref();
     let Some(timeout) = cluster.drain_timeout(pod) else {
         return;
     };
 
     let reason = FindingReason::DrainOutlastsEvictor;
     recorder.describe(pod, reason, || Description {
-        message: messages::recovery_outlasts(&hold.rule, timeout),
+        message: messages::recovery_outlasts(hold.map(|hold| &*hold.rule), timeout),
         fix: advice::RAISE_TIMEOUT.to_owned(),
     });
     recorder.report(pod, reason, node, false);

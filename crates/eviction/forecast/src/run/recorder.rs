@@ -1,5 +1,6 @@
 //! Collects the entry of each node, the row of each pod, and the findings.
 
+use belay_busy_rules::DEFAULT_POLICY;
 use belay_scheduler::drain::{DrainState, NodeIndex, PodIndex};
 
 use crate::estimates::Timing;
@@ -237,7 +238,11 @@ impl<'a> Recorder<'a> {
         self.longest_wait = Some(LongestWait {
             pod: inventory.pod_name(pod),
             seconds,
-            busy_rule: facts.busy.as_ref().map(|busy| busy.rule.clone()),
+            busy_rule: facts
+                .busy
+                .as_ref()
+                .map(|busy| busy.rule.clone())
+                .or_else(|| facts.job_wait_seconds.map(|_| DEFAULT_POLICY.to_owned())),
         });
     }
 

@@ -2,9 +2,7 @@ use belay_holds::order::LastPod;
 use belay_kube_rules::IntOrPercent;
 
 use super::{Cluster, ORDERED, PARALLEL, client, reasons, rows};
-use crate::FindingReason::{
-    DrainOutlastsEvictor, MinReadySecondsIgnored, NoReplicaLeft, QuorumLost,
-};
+use crate::FindingReason::{DrainOutlastsEvictor, MinReadySecondsIgnored};
 use crate::{BusyHold, Drain, EvictionClient, ForecastResult, Query};
 
 fn set(nodes: &[usize], min_ready_seconds: u32) -> Cluster {
@@ -178,30 +176,23 @@ fn pinned_neighbor_does_not_hide_the_timeout() {
 }
 
 #[test]
-fn only_a_budget_prevents_simultaneous_evictions() {
+fn members_of_concurrent_drains_are_evicted_in_turn() {
     let table = vec![
-        (set(&[1, 2, 3], 60), 1, vec![]),
-        (set(&[1, 2], 60), 1, vec![]),
-        (set(&[1, 2], 60), 2, vec![(NoReplicaLeft, false)]),
-        (set(&[1, 1, 3], 60), 1, vec![(QuorumLost, false)]),
-        (
-            set(&[1, 2, 3], 60).max_unavailable(2),
-            2,
-            vec![(QuorumLost, false)],
-        ),
-        (set(&[1, 2, 3], 60).max_unavailable(1), 2, vec![]),
+        (set(&[1, 2, 3], 60), 1),
+        (set(&[1, 2], 60), 1),
+        (set(&[1, 2], 60), 2),
+        (set(&[1, 1, 3], 60), 1),
+        (set(&[1, 2, 3], 60).max_unavailable(2), 2),
+        (set(&[1, 2, 3], 60).max_unavailable(1), 2),
     ];
-    for (row, (cluster, parallel, expected)) in table.into_iter().enumerate() {
+    for (row, (cluster, parallel)) in table.into_iter().enumerate() {
         let nodes = crate::NodeSelection::Named(super::strings(&["n1", "n2"]));
         let drain = Drain {
             nodes,
             parallel: Some(IntOrPercent::Int(parallel)),
             ..Drain::default()
         };
-        assert_eq!(
-            reasons(&preset(cluster, 1800).run(&Query::Drain(drain)).unwrap()),
-            expected,
-            "row {row}"
-        );
+        let report = preset(cluster, 1800).run(&Query::Drain(drain)).unwrap();
+        assert_eq!(reasons(&report), [], "row {row}");
     }
 }

@@ -5,7 +5,11 @@ use std::time::Duration;
 use belay_kube_rules::Moment;
 use jiff::Timestamp;
 
+use crate::answer::Allowed;
 use crate::view::hold::HoldReason;
+
+/// The reason of a denial that lasts until it is the turn of a StatefulSet's member.
+pub const AWAITING_TURN: &str = "AwaitingTurn";
 
 /// A webhook replica's in-memory state for a busy pod that it held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +23,8 @@ pub struct ReplicaMemory {
     /// Why the pod was held. Each reason has a separate hold. `None` if the request was meant for an earlier pod with
     /// the same name, so that no hold started.
     pub reason: Option<HoldReason>,
+    /// Whether this replica has seen the EvictionHold. If that is deleted, the replica records it again.
+    pub was_recorded: bool,
     /// Whether this replica released the pod. A release lasts for this job and for as long as the drain continues.
     pub released: bool,
 }
@@ -39,7 +45,7 @@ impl Step {
     /// this rule.
     pub fn is_allowed_by_rule(&self) -> bool {
         match self {
-            Self::Pass(reason) => *reason != PassReason::NotStarted,
+            Self::Pass(reason) => !matches!(reason, PassReason::NotStarted | PassReason::Exempt(_)),
             Self::Decided(decision) => decision.release().is_some(),
             Self::ReadLive => false,
         }
@@ -52,7 +58,7 @@ impl Step {
 }
 
 /// The reason why a rule does not block an eviction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PassReason {
     /// The pod is idle or done.
     Idle,
@@ -62,6 +68,8 @@ pub enum PassReason {
     NotStarted,
     /// The rule allows the eviction of busy pods.
     NotHeld,
+    /// The default policy does not hold the pod.
+    Exempt(Allowed),
 }
 
 pub type Decision = crate::answer::Decision<ReplicaMemory>;

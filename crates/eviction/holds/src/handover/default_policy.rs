@@ -78,15 +78,23 @@ pub(super) fn end_of_hold(exemption: &Allowed) -> (Outcome, &'static str) {
     (Outcome::NotNeeded, why)
 }
 
-/// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
-/// has no signal.
+/// Returns [`harmless_until`] for a handover's hold, unless a budget would deny the eviction anyway.
 pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
     if !is_only_obstacle(workload) {
         return None;
     }
+    let removal = workload.node_removals.get(&*hold.victim_node).copied();
+    harmless_until(hold, removal, workload.grace_seconds(hold))
+}
 
+/// Returns by when a hold must end, so that its client does not give up, and its pod can stop before an interruption that
+/// has no signal.
+pub fn harmless_until(
+    hold: &HoldSpec,
+    removal: Option<&NodeRemoval>,
+    grace_period: Option<i64>,
+) -> Option<Timestamp> {
     // Such a notice period is too short for both a hold and the pod's shutdown. A proactive handover delays nothing.
-    let removal = workload.node_removals.get(&*hold.victim_node);
     let is_short = removal
         .and_then(|it| it.notice)
         .is_some_and(|it| it < DEFAULT_GRACE_PERIOD);
@@ -94,12 +102,11 @@ pub(super) fn deadline(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Times
         return Some(hold.requested_at);
     }
 
-    let grace_period = workload.grace_seconds(hold);
-
     let patience = hold.client().and_then(|it| patience(it, grace_period));
     let gives_up_at = patience.map(|patience| later(hold.requested_at, patience));
 
-    let stops_at = assumed_notice(workload, hold).map(|at| later(at, spot_limit(grace_period)));
+    let noticed_at = removal.and_then(|removal| assumed_notice(removal, hold));
+    let stops_at = noticed_at.map(|at| later(at, spot_limit(grace_period)));
 
     earlier(gives_up_at, stops_at)
 }
@@ -129,8 +136,7 @@ pub fn spot_limit(grace_period_seconds: Option<i64>) -> SignedDuration {
 
 /// Returns when a cordoned Spot instance on AWS got its notice, if its drain is an interruption. An EKS managed node group
 /// drains for an interruption and for an update in the same way.
-pub(super) fn assumed_notice(workload: &Workload<'_>, hold: &HoldSpec) -> Option<Timestamp> {
-    let removal = workload.node_removals.get(&*hold.victim_node)?;
+pub(super) fn assumed_notice(removal: &NodeRemoval, hold: &HoldSpec) -> Option<Timestamp> {
     if !removal.traits.is_aws_spot || !removal.only_cordoned {
         return None;
     }

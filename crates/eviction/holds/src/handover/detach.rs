@@ -362,7 +362,7 @@ impl<'a> Detach<'a> {
         let leaving = self.made_unready.len();
         match endpoint_removal::next_step(self.cx, hold, pod, leaving, plan) {
             Step::Release => {
-                let why = "enough other pods are available";
+                let why = "the pod kept serving until enough other pods were available";
                 return Stage::Ended(Outcome::HandedOver, why.to_owned());
             }
             Step::MakeUnready => self.made_unready.push(pod),

@@ -14,7 +14,7 @@ mod tests;
 use belay_kube_rules::duration::saturating_seconds;
 use jiff::Timestamp;
 
-use super::plan::{Context, Input, Plan};
+use super::plan::{Input, Plan};
 use super::scale;
 use super::situation::Workload;
 use crate::action::Action;
@@ -22,7 +22,7 @@ use crate::drain::{is_requested_by_karpenter, is_unrequested};
 use crate::evictors::ScaleUpExemption;
 use crate::time::{CLIENT_RETRY, COMPONENT_WAIT, later};
 use crate::view::hold::HoldView;
-use crate::view::{DoNotDisruptMark, PodView, Strategy};
+use crate::view::{PodView, Strategy};
 
 /// Returns whether Karpenter is terminating the node of a hold that has no eviction request, unless another value of the
 /// annotation prevents that request. Such a pod needs a lease even before its turn, which then prevents the real request.
@@ -42,7 +42,9 @@ pub(super) fn is_as_good_as_requested(
 /// can mark pods. Removes other leases, except a running lease of a released pod. Skips inactive pods, and those that
 /// `belay drain` detached.
 pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
-    let marking = input.protected().filter(|cx| cx.settings.can_mark_pods());
+    let can_mark = input
+        .protected()
+        .is_some_and(|cx| cx.settings.can_mark_pods());
     let mut surplus = surplus_pods(input, workload, plan);
 
     for (hold, victim) in input.holds.iter().copied() {
@@ -72,12 +74,18 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, plan: &mut P
         // The webhook also holds a released pod that has taken a job. Keep renewing that pod's lease, because the pod
         // would have no annotation between the end of the lease and the write of its busy hint.
         let is_held = !is_released || victim.is_busy;
-        if let Some(cx) = marking
-            && awaits_eviction
-            && has_replacement
-            && is_held
-        {
-            renew(cx, hold, victim, mark, plan);
+        if can_mark && awaits_eviction && has_replacement && is_held {
+            // The lease outlasts the node's deadline, so that Belay can evict the pod first.
+            let deadline = workload.final_deadline(&hold.spec);
+            let limit = deadline.map(|deadline| later(deadline, CLIENT_RETRY));
+            let Renewal { write, next_at } = renew(victim, limit, input.now);
+            // This must precede the write that creates the replacement, but its failure must not prevent that write.
+            if let Some(write) = write {
+                plan.sequences.insert(0, vec![write]);
+            }
+            if let Some(at) = next_at {
+                plan.wake(at);
+            }
         } else if is_released && let Some(end) = running_lease {
             plan.wake(end);
         } else if mark.lease_end().is_some() {
@@ -127,50 +135,49 @@ fn surplus_pods(input: &Input<'_>, workload: &Workload<'_>, plan: &Plan) -> i32 
     existing.max(surge).max(i32::from(is_restarting))
 }
 
-/// Writes the lease if it is missing or expires soon, and schedules the next renewal. The lease is extended or
-/// shortened to end at most [`CLIENT_RETRY`] after the node's deadline, so that Belay can evict the pod first.
+/// What keeps a pod's lease running.
+#[derive(Debug, Default)]
+pub struct Renewal {
+    pub write: Option<Action>,
+    /// When to check the lease again.
+    pub next_at: Option<Timestamp>,
+}
+
+/// Returns the write of a lease that is missing or expires soon. The lease is extended or shortened to end by `limit`.
 ///
 /// A lease is renewed after half of its time, which leaves time for a change of the leader. It lasts for half of the
 /// notice period of a Spot instance on AWS, which can start while Belay is down.
-fn renew(
-    cx: Context<'_>,
-    hold: &HoldView,
-    victim: &PodView,
-    mark: DoNotDisruptMark,
-    plan: &mut Plan,
-) {
+pub fn renew(victim: &PodView, limit: Option<Timestamp>, now: Timestamp) -> Renewal {
+    let Some(mark) = victim.do_not_disrupt else {
+        return Renewal::default();
+    };
     // Belay replaces the value of a user or a busy rule only if Karpenter ignores it.
-    if let Some(end) = victim.active_other_end(cx.now) {
-        plan.wake(end);
-        return;
+    if let Some(end) = victim.active_other_end(now) {
+        return Renewal {
+            write: None,
+            next_at: Some(end),
+        };
     }
 
-    let now = cx.now.as_second();
+    let now = now.as_second();
     let half_lease = COMPONENT_WAIT.as_secs();
-    let limit = cx
-        .workload
-        .final_deadline(&hold.spec)
-        .map_or(i64::MAX, |deadline| {
-            later(deadline, CLIENT_RETRY).as_second()
-        });
+    let limit = limit.map_or(i64::MAX, Timestamp::as_second);
     let needs_no_renewal = now + half_lease + 1..limit;
     let kept_end = mark
         .lease_end()
         .map(Timestamp::as_second)
         .filter(|end| *end == limit || needs_no_renewal.contains(end));
     let end = kept_end.unwrap_or(limit.min(now + 2 * half_lease));
-    if end < limit {
-        plan.wake(Timestamp::from_second(end - half_lease).unwrap_or(Timestamp::MAX));
-    }
 
     // Karpenter rejects a duration that is not positive, which a node's clock can cause.
     let seconds = end - i64::from(mark.start_second);
-    if kept_end.is_none() && seconds > 0 {
-        let write = Action::SetDoNotDisrupt {
-            pod: victim.object(),
-            seconds: Some(saturating_seconds(seconds)),
-        };
-        // This must precede the write that creates the replacement, but its failure must not prevent that write.
-        plan.sequences.insert(0, vec![write]);
+    let write = (kept_end.is_none() && seconds > 0).then(|| Action::SetDoNotDisrupt {
+        pod: victim.object(),
+        seconds: Some(saturating_seconds(seconds)),
+    });
+    let renews_at = Timestamp::from_second(end - half_lease).unwrap_or(Timestamp::MAX);
+    Renewal {
+        write,
+        next_at: (end < limit).then_some(renews_at),
     }
 }

@@ -215,7 +215,9 @@ impl ReleasedPod<'_> {
         let Self { workload, pod, .. } = self;
 
         // The pod of an interrupted node remains Ready until the node is reported as unreachable, which takes up to a minute.
-        let may_be_interrupted = default_policy::assumed_notice(workload, &self.hold.spec)
+        let may_be_interrupted = workload
+            .removal_of(pod)
+            .and_then(|removal| default_policy::assumed_notice(removal, &self.hold.spec))
             .is_some_and(|noticed_at| self.now < later(noticed_at, AWS_SPOT + STALL_WAIT));
 
         pod.is_detached()

@@ -267,6 +267,7 @@ impl Plan {
             Action::UpdateHold {
                 hold: target,
                 status,
+                ..
             } if target.uid == hold.uid => Some(status),
             _ => None,
         });

@@ -6,9 +6,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::situation::Workload;
-use crate::time::{LONGEST_STARTUP, STALL_WAIT};
+use crate::time::STALL_WAIT;
 use crate::view::hold::HoldView;
-use crate::view::{PodView, Startup};
+use crate::view::{PodView, expected_startup};
 
 /// The shortest time for which a running pod must be unready to be treated as a standby.
 const MIN_STANDBY_TIME: SignedDuration = SignedDuration::from_secs(10);
@@ -45,37 +45,27 @@ pub(crate) fn has_standby(workload: &Workload<'_>, now: Timestamp) -> bool {
     workload.active_pods().any(is_standby)
 }
 
-/// Returns twice the startup of `ready_pod`, or what the probes declare if that startup is unknown.
+/// Returns how long a new pod can need, judging by `ready_pod`.
 fn allowance(workload: &Workload<'_>, ready_pod: Option<&PodView>) -> SignedDuration {
-    let declared = workload.deployment.template.declared_startup_seconds;
-    let declared = SignedDuration::from_secs(declared.into());
-
-    match ready_pod.and_then(|pod| observed(workload, pod)) {
-        Some(startup) if startup <= LONGEST_STARTUP => startup * 2,
-        _ => declared,
-    }
+    let observed = ready_pod.and_then(|pod| observed(workload, pod));
+    expected_startup(
+        observed,
+        workload.deployment.template.declared_startup_seconds,
+    )
 }
 
 fn observed(workload: &Workload<'_>, pod: &PodView) -> Option<SignedDuration> {
-    let Startup::Took(seconds) = pod.startup else {
-        return None;
-    };
-
     // A deadline can end a hold in the middle of an ordinary startup, which shows no lock.
     let after_failure = workload
         .last_stall_at
         .and_then(|failed_at| time_to_ready_after(pod, failed_at));
-    Some(after_failure.unwrap_or(SignedDuration::from_secs(seconds.into())))
+    after_failure.or(pod.startup.duration())
 }
 
 /// Returns how long after `time` a pod became ready, if its startup was under way at that time. A pod that had no node
 /// yet was not waiting for a lock.
 fn time_to_ready_after(pod: &PodView, time: Timestamp) -> Option<SignedDuration> {
-    let Startup::Took(seconds) = pod.startup else {
-        return None;
-    };
-
-    let startup = SignedDuration::from_secs(seconds.into());
+    let startup = pod.startup.duration()?;
     let remaining = pod.ready_since?.duration_since(time);
     (SignedDuration::ZERO..=startup)
         .contains(&remaining)

@@ -43,7 +43,7 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
         // A pod that is pending in the cache may have started its work since.
         Allowed::Idle => victim.is_some_and(|victim| victim.phase == PodPhase::Pending),
         // The watches of busy rules are separate from the watch of all pods.
-        Allowed::NotProtected | Allowed::InvalidOptIn(_) => {
+        Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::Skipped(..) => {
             let since = victim.and_then(|victim| victim.ready_since);
             since.is_none_or(|since| now.duration_since(since) < COMPONENT_WAIT)
         }

@@ -18,6 +18,7 @@ use super::{Facts, Request, Rules, decide};
 use crate::action::Event;
 use crate::answer::{Allowed, Answer};
 use crate::node_removal::NodeRemoval;
+use crate::policy::Skipped;
 use crate::time::{COMPONENT_WAIT, SKEW};
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Outcome};
@@ -29,12 +30,26 @@ pub const BYPASSED: &str = "Bypassed";
 /// The metric's label for an eviction that the default policy allowed, because a hold could not succeed.
 pub const SKIPPED: &str = "Skipped";
 
-/// A ready pod that was evicted, or that was deleted while it had a hold.
+/// What is lost when a pod stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The pod's running job.
+    Job,
+    /// The majority of the pod's StatefulSet.
+    Majority,
+    /// The last ready pod of its workload.
+    LastPod,
+}
+
+/// A ready pod or a running job that was evicted, or that was deleted while it had a handover hold.
 #[derive(Clone, Debug)]
 pub struct PodRemoval {
     /// The pod just before its removal.
     pub pod: PodView,
     pub at: Timestamp,
+    pub loss: Option<Loss>,
+    /// Set if no rule of the default policy applied, because a configured one selected the pod.
+    pub skipped: Option<Skipped>,
     /// The pod was removed through the Eviction API.
     pub is_eviction: bool,
     /// The pod's node is cordoned or being removed.
@@ -43,6 +58,27 @@ pub struct PodRemoval {
     pub node_removal: Option<NodeRemoval>,
     /// A node can be uncordoned before the removal is checked.
     pub had_schedulable_node: bool,
+}
+
+impl PodRemoval {
+    /// Returns a first request for the pod's eviction, by an unknown client.
+    pub fn request(&self) -> Request<'_> {
+        Request {
+            namespace: &self.pod.namespace,
+            name: &self.pod.name,
+            uid: None,
+            dry_run: false,
+            evictor: "",
+            grace_period_seconds: None,
+        }
+    }
+
+    pub fn moment(&self) -> Moment {
+        Moment {
+            wall: self.at,
+            uptime: Duration::ZERO,
+        }
+    }
 }
 
 /// The result of [`check`].
@@ -93,7 +129,8 @@ pub fn check(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules, now: Timest
     }
 }
 
-fn was_completed_before(hold: &HoldView, time: Timestamp) -> bool {
+/// Returns whether the hold is from an earlier drain.
+pub fn was_completed_before(hold: &HoldView, time: Timestamp) -> bool {
     hold.status
         .completed_at
         .is_some_and(|at| at.as_second() < time.as_second())
@@ -163,15 +200,7 @@ fn is_optional(removal: &PodRemoval, facts: &Facts<'_>) -> bool {
 }
 
 /// Returns the webhook's response to a first request for the pod's eviction.
-fn replay(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> Answer {
-    let request = Request {
-        namespace: &removal.pod.namespace,
-        name: &removal.pod.name,
-        uid: None,
-        dry_run: false,
-        evictor: "",
-        grace_period_seconds: None,
-    };
+pub fn replay(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> Answer {
     let mut workload = facts.workload.cloned();
     if let Some(workload) = &mut workload {
         let signals = removal
@@ -188,10 +217,5 @@ fn replay(removal: &PodRemoval, facts: &Facts<'_>, rules: &Rules) -> Answer {
         hold: None,
         ..facts.clone()
     };
-    let then = Moment {
-        wall: removal.at,
-        uptime: Duration::ZERO,
-    };
-
-    decide(&request, rules, &facts, None, then).answer
+    decide(&removal.request(), rules, &facts, None, removal.moment()).answer
 }

@@ -11,6 +11,8 @@ pub enum Cause {
     Recreate,
     /// A busy rule holds it.
     Busy,
+    /// Another member of its StatefulSet leaves first.
+    Turn,
 }
 
 /// Why a pod is still on its node.
@@ -57,7 +59,9 @@ impl LastPod {
             Some(Cause::Handover) => true,
             // Two such pods could take jobs in turn, each while it waits for the other.
             Some(Cause::Busy) => !self.can_become_busy,
-            Some(Cause::Recreate) | None => !neighbor.is_pinned && !neighbor.group.is_daemon(),
+            Some(Cause::Recreate | Cause::Turn) | None => {
+                !neighbor.is_pinned && !neighbor.group.is_daemon()
+            }
         }
     }
 }

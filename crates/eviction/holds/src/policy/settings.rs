@@ -10,6 +10,7 @@
 use super::unsupported::Unsupported;
 use crate::view::TemplateView;
 use crate::view::hold::Mode;
+use jiff::SignedDuration;
 
 /// The default maximum duration of a hold. Equals a Deployment's default `progressDeadlineSeconds`, after which
 /// Kubernetes also treats a rollout as failed.
@@ -72,6 +73,8 @@ pub struct Settings {
     pub disabled: Vec<Mode>,
     /// `preStopSeconds`, if the user has set it. See [`Self::sleep_seconds`].
     pub pre_stop_seconds: Option<u32>,
+    /// `jobWait` of the default policy, if the user has set it.
+    pub job_wait: Option<SignedDuration>,
     pub consent: Consent,
 }
 
@@ -92,6 +95,7 @@ impl Default for Settings {
             non_retrying_managers: Vec::new(),
             disabled: Vec::new(),
             pre_stop_seconds: None,
+            job_wait: None,
             consent: Consent::Owner,
         }
     }

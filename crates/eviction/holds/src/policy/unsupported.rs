@@ -130,7 +130,7 @@ impl Unsupported {
                  either; promote it or return to the stable revision to restore protection"
                 .to_owned(),
             Self::ReadWriteOnceVolume => "the pods mount a ReadWriteOnce volume, so a replacement pod cannot start \
-                 on another node while the old pod runs; use a ReadWriteMany volume, or strategy Recreate"
+                 on another node while the old pod runs; use strategy Recreate and accept the restart, or a ReadWriteMany volume if two copies can share it"
                 .to_owned(),
             Self::PinnedToNode => "the pod template pins the pods to one node, so a replacement pod cannot start \
                  anywhere else; remove its nodeName, or its node selector or affinity for that node"
@@ -142,8 +142,8 @@ impl Unsupported {
             Self::WritableVolume => {
                 format!("the only pod has a writable volume, whose data a second copy can corrupt; mount it read-only if the pod only reads it, or {CONSENT}")
             }
-            Self::NoSurge => "its strategy, Recreate or maxSurge: 0, allows no additional pod".to_owned(),
-            Self::RequiredSpread => "its required topology spread would count the old pod".to_owned(),
+            Self::NoSurge => "its strategy, Recreate or maxSurge: 0, allows no additional pod; if two copies can run together, use RollingUpdate with maxSurge: 1".to_owned(),
+            Self::RequiredSpread => "its required topology spread would count the old pod; add a PodDisruptionBudget".to_owned(),
             Self::ZeroBudget => "its PodDisruptionBudget has maxUnavailable: 0, which the default policy does not open; \
                  use minAvailable to allow handovers"
                 .to_owned(),

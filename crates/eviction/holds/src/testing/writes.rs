@@ -21,7 +21,9 @@ impl Api {
                 self.create_hold(None, spec, after(time));
                 true
             }
-            Action::UpdateHold { hold, mut status } => {
+            Action::UpdateHold {
+                hold, mut status, ..
+            } => {
                 // Only the webhook writes this field.
                 let stored = self.holds.iter().find(|stored| stored.uid == hold.uid);
                 status.last_requested_at = stored.and_then(|it| it.status.last_requested_at);

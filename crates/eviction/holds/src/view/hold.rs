@@ -61,11 +61,25 @@ impl HoldSpec {
         deadline: Timestamp,
     ) -> Self {
         Self {
+            workload: WorkloadRef::from_view(workload),
+            ..Self::for_pod(HoldReason::Handover, pod, requested_at, deadline)
+        }
+    }
+
+    /// Returns the spec of a hold for a pod and its [owner](PodView::owner), for an eviction by an unknown client.
+    pub fn for_pod(
+        reason: HoldReason,
+        pod: &PodView,
+        requested_at: Timestamp,
+        deadline: Timestamp,
+    ) -> Self {
+        Self {
             victim_name: pod.name.to_string(),
             victim_uid: pod.uid.to_string(),
             victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
             victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
-            workload: WorkloadRef::from_view(workload),
+            reason,
+            workload: pod.owner.as_deref().cloned().unwrap_or_default(),
             requested_at,
             deadline,
             ..Self::default()
@@ -124,10 +138,12 @@ pub enum HoldReason {
     Busy,
     /// The pod is idle, and is waiting for its owner to remove it.
     Retire,
+    /// The pod can run only on its node, and is waiting for the node's other pods.
+    Pinned,
 }
 
 /// The owner of a held pod, in the pod's namespace.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct WorkloadRef {
     /// API group. Empty for the core group.
     pub group: String,
@@ -146,6 +162,10 @@ impl WorkloadRef {
             name: workload.name.clone(),
             uid: workload.uid.clone(),
         }
+    }
+
+    pub fn is_stateful_set(&self) -> bool {
+        self.group == "apps" && self.kind == "StatefulSet"
     }
 
     pub fn deployment(name: &str, uid: &str) -> Self {
@@ -302,6 +322,13 @@ pub enum Outcome {
     JobEnded,
     /// The pod was idle, and its owner removed it.
     Retired,
+    /// Under the default policy, the pod was evicted while its StatefulSet's other members had a majority.
+    MajorityKept,
+    /// The pod can run only on its node, and was evicted after the node's held pods.
+    EvictedLast,
+    /// Belay did not hold the pod, or stopped holding its job, although the eviction takes its workload down or kills
+    /// that job. `status.reason` shows why, and the message has the fix.
+    Unprotected,
 }
 
 impl Phase {
@@ -426,6 +453,24 @@ impl HoldStatus {
         format!("{why}: {}", self.message)
     }
 
+    /// Returns this status in the `Completed` phase. The reason and the time of an earlier release remain.
+    #[must_use]
+    pub fn completed(&self, outcome: Outcome, message: String, now: Timestamp) -> Self {
+        let released = match self.outcome {
+            Some(_) => Self {
+                message,
+                released_at: self.released_at.or(Some(now)),
+                ..self.clone()
+            },
+            None => self.released(outcome, message, now),
+        };
+        Self {
+            phase: Phase::Completed,
+            completed_at: Some(now),
+            ..released
+        }
+    }
+
     /// Returns this status in the `Released` phase.
     #[must_use]
     pub fn released(&self, outcome: Outcome, message: String, now: Timestamp) -> Self {
@@ -444,7 +489,7 @@ impl HoldStatus {
 }
 
 impl HoldReason {
-    pub const ALL: [Self; 3] = [Self::Handover, Self::Busy, Self::Retire];
+    pub const ALL: [Self; 4] = [Self::Handover, Self::Busy, Self::Retire, Self::Pinned];
 
     /// Returns the value of `spec.reason`.
     pub fn as_str(self) -> &'static str {
@@ -457,6 +502,7 @@ impl HoldReason {
             Self::Handover => "",
             Self::Busy => "-busy",
             Self::Retire => "-retire",
+            Self::Pinned => "-pinned",
         }
     }
 }

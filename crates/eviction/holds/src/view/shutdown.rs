@@ -37,6 +37,14 @@ impl Shutdown {
         Timestamp::from_second(self.made_unready_second.into()).ok()
     }
 
+    /// Returns when a pod started to terminate, if its deletion specified no other grace period.
+    pub fn started_at(self) -> Timestamp {
+        later(
+            self.deadline(),
+            -SignedDuration::from_secs(self.grace_seconds.into()),
+        )
+    }
+
     /// Returns the end of a terminating pod's grace period.
     pub fn deadline(self) -> Timestamp {
         Timestamp::from_second(self.deletion_second.into()).unwrap_or_default()

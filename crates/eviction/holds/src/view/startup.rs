@@ -1,6 +1,8 @@
 //! How long a pod took to start, or how far its start has advanced.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::time::LONGEST_STARTUP;
 
 /// The start of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +35,24 @@ pub struct Starting {
     pub is_gated: bool,
 }
 
+/// Returns how long a new pod can need: twice the `observed` startup of another pod, or what the probes declare if that
+/// startup is unknown.
+pub fn expected_startup(observed: Option<SignedDuration>, declared_seconds: u32) -> SignedDuration {
+    match observed {
+        Some(startup) if startup <= LONGEST_STARTUP => startup * 2,
+        _ => SignedDuration::from_secs(declared_seconds.into()),
+    }
+}
+
 impl Startup {
+    /// Returns how long a ready pod needed.
+    pub fn duration(&self) -> Option<SignedDuration> {
+        match self {
+            Self::Took(seconds) => Some(SignedDuration::from_secs((*seconds).into())),
+            Self::Unknown | Self::Underway(_) => None,
+        }
+    }
+
     /// Returns the state of a pod that is not ready.
     pub fn underway(&self) -> Option<&Starting> {
         match self {

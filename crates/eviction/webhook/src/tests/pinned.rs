@@ -233,10 +233,8 @@ async fn pod_is_held_if_its_replacement_needs_the_node() {
     for (name, patch, volume, expected) in table {
         let mut drain = Drain::new("", database(&patch), volume).await;
         assert_eq!(drain.evict().await.0, expected, "{name}");
-        assert!(
-            drain.webhook.records.try_recv().is_err(),
-            "{name}: a hold was recorded"
-        );
+        let is_recorded = drain.webhook.records.try_recv().is_ok();
+        assert_eq!(is_recorded, expected == HELD, "{name}");
     }
 }
 
@@ -258,7 +256,7 @@ async fn node_is_read_if_the_cache_shows_no_cordon() {
 #[tokio::test]
 async fn pod_without_a_reason_to_wait_costs_no_read() {
     fn opt_out_stateful_set(drain: &Drain) {
-        let set = json!({"metadata": {"namespace": "default", "name": "db", "annotations": {"belay.dev/handover": "Off"}}});
+        let set = json!({"metadata": {"namespace": "default", "name": "db", "uid": "s", "annotations": {"belay.dev/handover": "Off"}}});
         drain.sink().apply(project::stateful_set(
             &serde_json::from_value::<StatefulSetSubset>(set).unwrap(),
         ));
@@ -546,4 +544,35 @@ async fn pod_of_a_deployment_is_held_if_only_its_node_has_the_labels() {
         placement_reads.retain(|read| !read.ends_with("/handoverpolicies"));
         assert_eq!(placement_reads, reads, "{node_selector}");
     }
+}
+
+#[tokio::test]
+async fn hold_of_a_pinned_pod_is_recorded() {
+    let mut drain = Drain::with_local_volume().await;
+    assert_eq!(drain.evict().await.0, HELD);
+
+    let entry = drain.webhook.records.try_recv().unwrap();
+    let crate::recorder::Operation::CreateHold(spec, None) = entry.operation else {
+        panic!("{entry:?}");
+    };
+    assert_eq!(
+        (spec.reason.as_str(), spec.workload.name.as_str()),
+        ("Pinned", "db")
+    );
+}
+
+#[tokio::test]
+async fn job_is_held_although_the_cache_lacks_the_cordon() {
+    let config = "evictionHold: {defaultPolicy: {enabled: true}}";
+    let job = json!({"metadata": {"ownerReferences": null}, "spec": {"restartPolicy": "Never"},
+        "status": {"startTime": ago(1), "conditions": []}});
+    let drain = Drain::new(config, database(&job), local_volume()).await;
+    drain.set_cordoned(false);
+    assert_eq!(drain.evict().await.0, "Hold NotSeenYet");
+
+    drain.is_live_node_cordoned.store(false, Ordering::Relaxed);
+    assert_eq!(drain.evict().await.0, "Allow NotReady");
+
+    drain.set_cordoned(true);
+    assert_eq!(drain.evict().await.0, "Hold PodBusy");
 }

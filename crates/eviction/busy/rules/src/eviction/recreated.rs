@@ -92,6 +92,7 @@ pub(super) fn decide(
         last_request: now.uptime,
         job_started: None,
         reason: None,
+        was_recorded: false,
         released: false,
     };
     Some(Decision::unstored(Answer::Hold(denial)).remembering(memory))

@@ -8,6 +8,8 @@
 //! # Active holds
 //!
 //! - `OwnerRetiring`: The pod is idle, and Belay is waiting for the deletion of its owner to remove it.
+//! - `MajorityKept`: It is the turn of this member of a StatefulSet, so Belay allows the next eviction request.
+//! - `NotReady`: A pod that waited for a recovery is no longer ready, so Belay allows the next eviction request.
 //! - `NotStarted`: The pod's containers did not start in time, so Belay allows the next eviction request. The message
 //!   includes the kubelet's reason.
 //! - `Unknown`: Belay cannot determine whether the pod is busy. The message includes the error.
@@ -23,9 +25,10 @@
 //! - `OwnerRetired` (Normal, DeleteOwner, pod): Belay deleted the owner of an idle pod instead of allowing the
 //!   eviction. No action is needed.
 //! - `EvictionReleased` (Normal, Release, pod): The busy rule no longer holds busy pods, deletes the owners of
-//!   idle pods, or waits for a recovery. No action is needed.
-//! - `HoldExpired` (Warning, Release, pod): The hold reached its deadline, so the pod can be evicted. Check whether the
-//!   job or the deletion of the pod's owner is stuck. If jobs need more time, raise `maxBusy`.
+//!   idle pods, or waits for a recovery. Or the default policy no longer waits for a job. No action is needed.
+//! - `HoldExpired` (Warning, Release, pod): The hold reached its deadline or its StatefulSet made no progress, so the
+//!   pod can be evicted. Check whether the job, a member or the deletion of the pod's owner is stuck. If jobs need more
+//!   time, raise `maxBusy` or `evictionHold.defaultPolicy.jobWait`.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -35,12 +38,15 @@ use crate::evictor_timeout::evictor_timeout_warning;
 use crate::node_drain::{DRAIN_ABANDONED_AFTER, NodeDrain};
 use crate::objects::{BusyPod, OwnerLookup};
 use crate::rule::{OnBusy, OnIdle, State};
-use crate::state::StateReason;
+use crate::verdict::StateReason;
 use belay_holds::action::{Action, Event};
-use belay_holds::answer::format_time;
+use belay_holds::answer::{Allowed, format_time};
 use belay_holds::drain::DEFAULT_ABANDON_AFTER;
+use belay_holds::evictors::ScaleUpExemption;
+use belay_holds::handover::do_not_disrupt::renew;
 use belay_holds::node_removal::client_deadline;
-use belay_holds::time::{earlier, later};
+use belay_holds::pinned::PINNED_POD_LAST;
+use belay_holds::time::{CLIENT_RETRY, COMPONENT_WAIT, PROPAGATION, earlier, later};
 use belay_holds::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use belay_holds::view::{GroupKind, ObjectRef};
 use belay_holds::{history, node_removal};
@@ -56,13 +62,31 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
     holds.sort_by(|a, b| (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name)));
 
     for hold in holds {
-        let observed = observed.filter(|observed| *observed.pod.uid == *hold.spec.victim_uid);
+        // No rule decides the hold of a pinned pod.
+        let observed = observed.filter(|observed| {
+            *observed.pod.uid == *hold.spec.victim_uid && hold.spec.reason != HoldReason::Pinned
+        });
         let sequence = match (hold.status.phase, observed) {
             (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
+            _ if is_drain_canceled(input, hold, observed, plan) => vec![Action::delete(hold)],
+            _ if hold.spec.reason == HoldReason::Pinned => reconcile_pinned(input, hold),
             (_, None) => complete_hold(input, hold, plan),
             // The job gets a `Busy` hold with its own deadline.
             (_, Some(observed)) if is_overtaken_by_job(hold, observed) => {
                 vec![Action::delete(hold)]
+            }
+            (Phase::Released, Some(observed))
+                if observed.rule.is_default && observed.pod.is_finished() =>
+            {
+                let message = "the job ended after its hold, and before its eviction".to_owned();
+                let status = hold.status.released(Outcome::JobEnded, message, input.now);
+                vec![Action::update(
+                    hold,
+                    HoldStatus {
+                        released_at: hold.status.released_at,
+                        ..status
+                    },
+                )]
             }
             // The hold can be `Completed` if no rule selected the pod for a while.
             (Phase::Released | Phase::Completed, Some(observed)) => {
@@ -76,6 +100,50 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<&ObservedPod<'_>>, p
             plan.sequences.push(sequence);
         }
     }
+}
+
+/// Returns whether a hold that exists only in a drain has outlasted it, and its pod remains. The pod's next drain then
+/// gets a new hold. Other nodes and pods also affect such a hold, so it is checked as often as a client retries.
+fn is_drain_canceled(
+    input: &Input<'_>,
+    hold: &HoldView,
+    observed: Option<&ObservedPod<'_>>,
+    plan: &mut Plan,
+) -> bool {
+    let is_pinned = hold.spec.reason == HoldReason::Pinned;
+    let needs_drain = is_pinned || observed.is_some_and(|observed| observed.rule.is_default);
+    if !needs_drain || !input.has_active_pod_of(hold) {
+        return false;
+    }
+    plan.wake(Some(later(input.now, CLIENT_RETRY)));
+
+    // This cache can show the node's signal later than the webhook's did.
+    let is_new = input.now < later(hold.created_at, PROPAGATION);
+    // If the webhook still holds a pinned pod, it records the new deadline.
+    let is_outdated = is_pinned && input.now >= later(hold.spec.deadline, COMPONENT_WAIT);
+    (input.node == NodeDrain::None && !is_new) || is_outdated
+}
+
+/// Activates the record of a pinned pod's hold, and completes it once the pod terminates.
+fn reconcile_pinned(input: &Input<'_>, hold: &HoldView) -> Vec<Action> {
+    let status = if input.has_active_pod_of(hold) {
+        HoldStatus {
+            phase: Phase::Active,
+            reason: PINNED_POD_LAST.to_owned(),
+            message: "the pod can run only on this node; waiting for the node's other pods"
+                .to_owned(),
+            ..hold.status.clone()
+        }
+    } else {
+        let message = "the pod can run only on this node, so it was evicted after the node's held pods, which shortened its outage";
+        hold.status
+            .completed(Outcome::EvictedLast, message.to_owned(), input.now)
+    };
+
+    if status == hold.status {
+        return Vec::new();
+    }
+    vec![Action::update(hold, status)]
 }
 
 /// Returns whether the pod has started a job, although a `Retire` hold that did not delete its owner remains.
@@ -94,7 +162,7 @@ fn awaits_node_removal(hold: &HoldView) -> bool {
 /// Completes the hold of a pod that no longer exists or that no rule selects. If the pod exists and is neither
 /// terminating nor finished, first waits until the hold is [`UNGOVERNED_GRACE`] old.
 fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let pod_exists = input.has_active_pod_of(hold);
     let until = later(hold.spec.requested_at, UNGOVERNED_GRACE);
     if pod_exists && input.now < until {
         plan.wake(Some(until));
@@ -107,23 +175,22 @@ fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Act
         None if awaits_node_removal(hold) => Outcome::VictimGone,
         None if hold.spec.reason == HoldReason::Retire => Outcome::Retired,
         None if is_job_finished(&hold.status.reason) => Outcome::JobEnded,
+        None if hold.status.reason == Outcome::MajorityKept.as_str() => Outcome::MajorityKept,
+        // The webhook allows the eviction at the deadline, without the controller.
+        None if input.now >= hold.spec.deadline => Outcome::Expired,
         None => Outcome::VictimGone,
     };
-    let cause = if pod_exists {
-        "is no longer selected by a busy rule"
-    } else {
-        "no longer exists"
+    let name = &hold.spec.victim_name;
+    let message = match outcome {
+        _ if hold.status.outcome.is_some() => hold.status.message.clone(),
+        _ if pod_exists => format!("pod {name} is no longer selected by a busy rule"),
+        Outcome::MajorityKept => {
+            format!("pod {name} was evicted while enough other members were available")
+        }
+        _ => format!("pod {name} no longer exists"),
     };
 
-    let status = HoldStatus {
-        phase: Phase::Completed,
-        reason: outcome.as_str().to_owned(),
-        message: format!("pod {} {cause}", hold.spec.victim_name),
-        outcome: Some(outcome),
-        released_at: hold.status.released_at.or(Some(input.now)),
-        completed_at: Some(input.now),
-        ..hold.status.clone()
-    };
+    let status = hold.status.completed(outcome, message, input.now);
     vec![Action::update(hold, status)]
 }
 
@@ -133,7 +200,7 @@ fn is_job_finished(reason: &str) -> bool {
 }
 
 fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let pod_exists = input.has_active_pod_of(hold);
     let (due_at, write) = history::next_write(hold, pod_exists, input.history_ttl);
     write_at(due_at, write, plan, input.now)
 }
@@ -196,8 +263,17 @@ fn reconcile_open_hold(
         observed.pod.grace_period_seconds,
     );
     let node_deadline = earlier(input.node.deadline(), of_client);
+    if observed.rule.is_default
+        && let Some(status) = end_by_default_policy(hold, observed, plan, input.now)
+    {
+        return announce_release(hold, observed.pod, status);
+    }
     if let Some((outcome, message)) = end_of_hold(hold, observed, node_deadline, input.now) {
-        return release(hold, observed.pod, outcome, message, input.now);
+        return announce_release(
+            hold,
+            observed.pod,
+            hold.status.released(outcome, message, input.now),
+        );
     }
     plan.wake(Some(spec.deadline));
     plan.wake(node_deadline);
@@ -206,12 +282,66 @@ fn reconcile_open_hold(
         return retire(input, hold, observed);
     }
 
+    renew_lease(hold, observed, plan, input.now);
+
     let deletion = delete_if_abandoned(input, hold, observed, plan);
     if deletion.is_empty() {
         update_busy_status(hold, observed)
     } else {
         deletion
     }
+}
+
+/// Returns the released status if a rule of the default policy ends the hold now.
+fn end_by_default_policy(
+    hold: &HoldView,
+    observed: &ObservedPod<'_>,
+    plan: &mut Plan,
+    now: Timestamp,
+) -> Option<HoldStatus> {
+    let ObservedPod {
+        rule, pod, verdict, ..
+    } = *observed;
+    let released = |outcome| {
+        hold.status
+            .released(outcome, describe_state(rule, pod, verdict), now)
+    };
+
+    match &verdict.reason {
+        StateReason::PodFinished => {
+            let seen_at = observed.default?.result_seen_at()?.min(hold.spec.deadline);
+            plan.wake(Some(seen_at));
+            (now >= seen_at).then(|| released(Outcome::JobEnded))
+        }
+        StateReason::Exempt(Allowed::Skipped(why, _)) => Some(HoldStatus {
+            reason: why.reason().to_owned(),
+            ..released(Outcome::Unprotected)
+        }),
+        StateReason::Exempt(Allowed::NoRemovalSignal) => None,
+        StateReason::Exempt(_) => Some(released(Outcome::NotNeeded)),
+        StateReason::MemberOverdue(_) => Some(released(Outcome::Failed)),
+        _ => None,
+    }
+}
+
+/// Keeps Karpenter from launching a node for a job that is going to end. Once the hold has ended, the handover controller
+/// removes the lease, as it does every mark without a hold.
+fn renew_lease(hold: &HoldView, observed: &ObservedPod<'_>, plan: &mut Plan, now: Timestamp) {
+    let Some(default) = observed.default else {
+        return;
+    };
+    let is_by_karpenter = hold.spec.scale_up_exemption() == Some(ScaleUpExemption::DoNotDisrupt);
+    if !is_by_karpenter
+        || observed.verdict.reason != StateReason::JobRunning
+        || !default.settings.can_mark_pods()
+    {
+        return;
+    }
+
+    let renewal = renew(default.pod, Some(hold.spec.deadline), now);
+    plan.sequences
+        .extend(renewal.write.map(|write| vec![write]));
+    plan.wake(renewal.next_at);
 }
 
 /// Returns the outcome and the message if the hold ends now.
@@ -247,6 +377,8 @@ fn end_of_hold(
         "timed out waiting for the node to be cordoned".to_owned()
     } else if hold.spec.reason == HoldReason::Retire {
         "timed out waiting for the deletion of the pod's owner".to_owned()
+    } else if observed.rule.is_default {
+        "timed out waiting for the job to finish, so its eviction interrupts it; raise evictionHold.defaultPolicy.jobWait if the client waits that long".to_owned()
     } else {
         format!("timed out waiting for the job to finish (maxBusy of busy rule {name})")
     };
@@ -276,17 +408,22 @@ fn end_of_recovery_hold(
         return None;
     }
 
-    let name = &rule.spec.name;
+    let title = rule.title();
     let last_state = if pod.terminating {
         hold.status.reason.as_str()
     } else {
         verdict.state.as_str()
     };
     if is_job_finished(last_state) {
-        let message = format!("busy rule {name} no longer waits for a recovery");
+        let message = format!("{title} no longer waits for a recovery");
         Some((Outcome::NotNeeded, message))
+    } else if rule.is_default {
+        Some((
+            Outcome::Expired,
+            format!("timed out {}", describe_state(rule, pod, verdict)),
+        ))
     } else {
-        let message = format!("timed out waiting for a recovery (maxBusy of busy rule {name})");
+        let message = format!("timed out waiting for a recovery (maxBusy of {title})");
         Some((Outcome::Expired, message))
     }
 }
@@ -372,15 +509,27 @@ fn update_busy_status(hold: &HoldView, observed: &ObservedPod<'_>) -> Vec<Action
 
     let reason = match &verdict.reason {
         StateReason::NotStarted(_) => "NotStarted",
+        StateReason::NotReady => "NotReady",
+        StateReason::MajorityRemains | StateReason::MajorityKept => Outcome::MajorityKept.as_str(),
+        // The hold is about to be deleted, or the node's signal is not cached yet. `Idle` would grant the pod's turn.
+        StateReason::Exempt(_) => return Vec::new(),
         reason if reason.is_unknown() => "Unknown",
         _ => verdict.state.as_str(),
     };
     let is_working = matches!(verdict.state, State::Busy | State::Starting)
-        || matches!(verdict.reason, StateReason::NotStarted(_));
+        || matches!(
+            verdict.reason,
+            StateReason::NotStarted(_) | StateReason::NotReady
+        );
     let message = if is_working {
         describe_state(rule, pod, verdict)
     } else {
-        "the pod is not busy; waiting for the client to retry the eviction".to_owned()
+        let state = if rule.is_default {
+            "it is this member's turn"
+        } else {
+            "the pod is not busy"
+        };
+        format!("{state}; waiting for the client to retry the eviction")
     };
     if is_active && hold.status.reason == reason && hold.status.message == message {
         return Vec::new();
@@ -441,20 +590,13 @@ fn node_event(hold: &HoldView, awaited: &str) -> Action {
     Action::Event(Event::held_on_node(hold, note))
 }
 
-fn release(
-    hold: &HoldView,
-    pod: &BusyPod,
-    outcome: Outcome,
-    message: String,
-    now: Timestamp,
-) -> Vec<Action> {
-    let note = format!("Hold released: {message}");
-    let event = if outcome.is_failure() {
+/// Returns the writes that store a released status.
+fn announce_release(hold: &HoldView, pod: &BusyPod, status: HoldStatus) -> Vec<Action> {
+    let note = format!("Hold released: {}", status.message);
+    let event = if status.failed_at().is_some() {
         pod_event(pod, "HoldExpired", "Release", note).warning()
     } else {
         pod_event(pod, "EvictionReleased", "Release", note)
     };
-
-    let status = hold.status.released(outcome, message, now);
     vec![Action::update(hold, status), Action::Event(event)]
 }

@@ -166,6 +166,7 @@ fn format_step(step: &Step) -> String {
         Step::Pass(PassReason::Idle | PassReason::Recovered) => "pass".into(),
         Step::Pass(PassReason::NotStarted) => "pass not begun".into(),
         Step::Pass(PassReason::NotHeld) => "pass unheld".into(),
+        Step::Pass(PassReason::Exempt(why)) => format!("pass {}", why.reason()),
         Step::ReadLive => "read".into(),
         Step::Decided(decision) => match &decision.answer {
             Answer::Allow(allowed) => format!("allow {}", allowed.reason()),

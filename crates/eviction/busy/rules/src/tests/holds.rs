@@ -330,7 +330,11 @@ fn hold_of_deleted_pod_completes_with_outcome() {
             (Some(expected), Some(after(100))),
             "{name}"
         );
-        assert_eq!(status.message, "pod w no longer exists");
+        let message = match expected {
+            Outcome::Expired => &hold.status.message,
+            _ => "pod w no longer exists",
+        };
+        assert_eq!(status.message, message, "{name}");
         assert!(status.released_at.is_some(), "{name}");
         // A new pod with the same name does not inherit the hold.
         let recreated = Scene::busy_for(60).with(|scene| {

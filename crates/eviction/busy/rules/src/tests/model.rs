@@ -84,6 +84,8 @@ impl Snapshot {
             linked: self.linked.iter().collect(),
             related: None,
             members: None,
+            departures: crate::members::Departures::default(),
+            default: None,
         }
     }
 }

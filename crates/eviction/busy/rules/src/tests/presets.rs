@@ -82,6 +82,8 @@ fn state(
         linked: linked.iter().collect(),
         related: None,
         members: None,
+        departures: crate::members::Departures::default(),
+        default: None,
     };
     let verdict = evaluate_state(rule, &inputs, timestamp("2026-09-20T10:00:00Z"));
     assert!(!verdict.reason.is_unknown(), "{:?}", verdict.reason);

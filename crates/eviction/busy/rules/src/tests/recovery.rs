@@ -98,6 +98,15 @@ fn pod_waits_only_for_members_that_can_recover() {
 }
 
 #[test]
+fn pod_waits_for_its_turn_unless_a_member_needs_its_node() {
+    for (condition, expected) in [(Ready, "w-1 Leaving"), (NeedsSameNode, "Idle")] {
+        let scene = stateful_set(&[(1, Ready, 500), (2, condition, 500)])
+            .with(|scene| scene.departures.ahead = [1].into());
+        assert_eq!(awaited(&scene), expected);
+    }
+}
+
+#[test]
 fn stateful_set_determines_the_desired_members() {
     let counted = |generation| {
         json!({"metadata": {"generation": generation}, "spec": {"replicas": 2},

@@ -28,6 +28,14 @@ fn workload(labels: &BTreeMap<String, String>) -> DeploymentView {
     project::deployment(&serde_json::from_value(object).unwrap())
 }
 
+fn candidates<'a>(budgets: &'a Budgets, workload: &DeploymentView) -> Vec<&'a IndexedBudget> {
+    let labels = workload
+        .pod_labels
+        .iter()
+        .map(|(key, value)| (&**key, &**value));
+    budgets.candidates(&workload.namespace, labels)
+}
+
 #[test]
 fn workload_checks_few_of_a_thousand_budgets_with_shared_labels() {
     let labels = |number: usize| {
@@ -45,7 +53,7 @@ fn workload_checks_few_of_a_thousand_budgets_with_shared_labels() {
     let state = index.state.read();
     for number in 0..1000 {
         // Its own budget, and at most one for each shared label.
-        let checked = state.budgets.candidates(&workload(&labels(number))).len();
+        let checked = candidates(&state.budgets, &workload(&labels(number))).len();
         assert!((1..=3).contains(&checked), "{checked}");
     }
 }
@@ -86,7 +94,7 @@ proptest! {
 
         let expected = selectors.values().filter(|selector| selector.matches(&labels)).count();
         let state = index.state.read();
-        let candidates = state.budgets.candidates(&workload(&labels));
+        let candidates = candidates(&state.budgets, &workload(&labels));
         let found = candidates.iter().filter(|found| found.selector.matches(&labels)).count();
         prop_assert_eq!(found, expected);
         drop(state);

@@ -119,10 +119,12 @@ impl Cluster {
     fn query(&self, namespace: &str, name: &str) -> QueryResult {
         self.index.busy(
             &PodKey::new(namespace, name),
+            None,
             |BusyFacts {
                  governed,
                  active_uid,
                  holds,
+                 ..
              }| {
                 let owner = |inputs: &StateInputs<'_>| match inputs.owner {
                     OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
@@ -153,7 +155,7 @@ impl Cluster {
     /// Counts the other pods of the pod's owner.
     fn siblings(&self, namespace: &str, name: &str) -> usize {
         let key = PodKey::new(namespace, name);
-        self.index.busy(&key, |facts| {
+        self.index.busy(&key, None, |facts| {
             facts.governed.map_or(0, |governed| governed.siblings)
         })
     }
@@ -259,6 +261,9 @@ fn view(name: &str, has_busy_hints: bool) -> PodView {
         problem: None,
         has_busy_hints,
         is_busy: false,
+        owner: None,
+        job: None,
+        is_opted_out: false,
         scale_down_mark: ScaleDownMark::Free,
         startup: belay_holds::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,

@@ -3,6 +3,7 @@ use crate::drain::{DEFAULT_ABANDON_AFTER, ends_at};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, OnBlocked};
 use crate::testing::{KARPENTER_USER, Scene, cordoned_long_ago, describe_plan};
+use crate::view::DoNotDisruptMark;
 use crate::view::DoNotDisruptValue;
 use crate::view::hold::{HoldTrigger, Outcome};
 use belay_testing::{START, after};

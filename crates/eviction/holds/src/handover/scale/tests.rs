@@ -140,7 +140,7 @@ impl Stage {
     /// Applies the planned status updates to the open holds.
     pub(super) fn apply_status_updates(mut self) -> Self {
         for sequence in self.plan_with_live_read().sequences {
-            if let [crate::action::Action::UpdateHold { hold, status }, ..] = &sequence[..]
+            if let [crate::action::Action::UpdateHold { hold, status, .. }, ..] = &sequence[..]
                 && !status.phase.is_released()
             {
                 let stored_hold = self.holds.iter_mut().find(|other| other.name == hold.name);

@@ -90,7 +90,7 @@ fn restart_includes_preconditions_and_record() {
     });
     let plan = scene.plan();
     let [
-        Action::UpdateHold { hold, status },
+        Action::UpdateHold { hold, status, .. },
         Action::Event(_),
         Action::Event(_),
         patch,

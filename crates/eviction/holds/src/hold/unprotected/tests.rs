@@ -19,6 +19,8 @@ fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
     let removal = PodRemoval {
         pod: scene.pods[0].clone(),
         at: START,
+        loss: None,
+        skipped: None,
         is_eviction: true,
         is_node_drained: true,
         node_removal: Some(cordoned_long_ago()),

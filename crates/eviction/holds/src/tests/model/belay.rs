@@ -275,7 +275,7 @@ impl World {
         };
 
         match &action {
-            Action::UpdateHold { hold, status } => {
+            Action::UpdateHold { hold, status, .. } => {
                 if let Some(stored) = stored_hold(hold) {
                     check_hold_update(&stored.status, status);
                 }

@@ -37,19 +37,9 @@ const REGRESSIONS: [u64; 10] = [
     46729, // A second drain evicts the replacement, and the ReplicaSet creates another one.
 ];
 
-fn number_from_env(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().expect("the variable is a number"),
-        Err(_) => default,
-    }
-}
-
 #[test]
 fn drain_with_belay_is_never_worse_than_a_plain_drain() {
-    let first = number_from_env("BELAY_COMPARISON_SEED", 0);
-    let count = number_from_env("BELAY_COMPARISONS", DEFAULT_SEEDS);
-
-    check(first..first + count);
+    check(belay_testing::chance::comparison_seeds(DEFAULT_SEEDS));
 }
 
 #[test]

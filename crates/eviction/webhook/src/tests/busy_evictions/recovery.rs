@@ -1,6 +1,6 @@
 //! Tests the presets `statefulsets` and `longhorn`, and the rule in the guide for StatefulSets.
 
-use belay_cache::index::{MemberSink, RelatedSink};
+use belay_cache::index::RelatedSink;
 use belay_client::watch::discovery::{Resources, ServedKind};
 use belay_config::Config;
 use belay_holds::view::GroupKind;
@@ -72,7 +72,7 @@ fn start(config: &Config, api: &ApiServer, patch: &Value) -> Webhook {
     webhook.cache_owner(stateful_set());
     for pod in [member("db-0", &json!({})), member("db-1", patch)] {
         let subset: PodSubset = serde_json::from_value(pod.clone()).unwrap();
-        MemberSink(webhook.handlers.index.clone()).apply(project::member::member(&subset));
+        IndexSink(webhook.handlers.index.clone()).apply(project::pod(&subset, false));
         webhook.cache_pod(0, pod);
     }
     webhook

@@ -176,10 +176,20 @@ async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
         .to_string();
     let busy_too_long = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
-    for (name, annotations, released) in [
-        ("idle", json!({}), false),
-        ("released by its hold", json!({"work": ""}), true),
-        ("busy for longer than is allowed", busy_too_long, false),
+    for (name, annotations, released, expected) in [
+        ("idle", json!({}), false, "Allow NotReady"),
+        (
+            "released by its hold",
+            json!({"work": ""}),
+            true,
+            "Allow NotReady",
+        ),
+        (
+            "busy for longer than is allowed",
+            busy_too_long,
+            false,
+            "Allow DeadlinePassed",
+        ),
     ] {
         let pod = stored_pod(|pod| {
             unready(pod);
@@ -193,7 +203,7 @@ async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
             webhook.cache_hold(HoldReason::Busy, "Released");
         }
         let (decision, response) = webhook.evict(EVICTION).await;
-        assert_eq!(decision, "Allow NotReady", "{name}: {response}");
+        assert_eq!(decision, expected, "{name}: {response}");
     }
 }
 

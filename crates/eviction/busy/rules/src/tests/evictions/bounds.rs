@@ -36,6 +36,7 @@ fn earliest_deadline_bounds_hold() {
                 last_request: Duration::from_secs(999_995),
                 job_started: job,
                 reason: Some(HoldReason::Busy),
+                was_recorded: false,
                 released: false,
             });
         });

@@ -89,7 +89,7 @@ impl World {
                 }
                 preconditions_match
             }
-            Action::UpdateHold { hold, status } => {
+            Action::UpdateHold { hold, status, .. } => {
                 let stored = self.holds.iter_mut().find(|known| known.uid == hold.uid);
                 let Some(stored) =
                     stored.filter(|known| known.resource_version == hold.resource_version)

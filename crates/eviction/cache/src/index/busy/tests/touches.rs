@@ -289,7 +289,13 @@ fn earlier_interruption_enqueues_busy_pod_if_node_deadline_is_unchanged() {
             at: at(second),
         }));
     };
-    let deadline = || cluster.index.state.read().drain_state(&worker).deadline();
+    let deadline = || {
+        cluster.index.busy(
+            &PodKey::new(&worker.namespace, &worker.name),
+            None,
+            |facts| facts.node.deadline(),
+        )
+    };
     announce(TerminationSource::NodeClaim, 120);
     announce(TerminationSource::SpotEvent, 180);
     assert_eq!(deadline(), Some(at(90)));

@@ -507,7 +507,7 @@ fn timeout_restarts_only_when_a_pod_ahead_has_left() {
                 .concat()
                 .into_iter()
                 .find_map(|action| match action {
-                    Action::UpdateHold { hold, status } if hold.name == stage.holds[1].name => {
+                    Action::UpdateHold { hold, status, .. } if hold.name == stage.holds[1].name => {
                         status.deadline
                     }
                     _ => None,

@@ -233,7 +233,7 @@ impl World {
     fn apply(&mut self, action: Action, is_cache_current: bool) -> bool {
         let before = self.cluster.surge_record().clone();
         match &action {
-            Action::UpdateHold { hold, status } => self.check_hold_update(hold, status),
+            Action::UpdateHold { hold, status, .. } => self.check_hold_update(hold, status),
             Action::DeleteHold { hold } => {
                 let mut holds = self.cluster.holds.iter();
                 if let Some(deleted) = holds.find(|stored| stored.object() == *hold) {
