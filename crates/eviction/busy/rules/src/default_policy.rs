@@ -12,7 +12,7 @@ use belay_holds::answer::Allowed;
 use belay_holds::handover::default_policy::harmless_until;
 use belay_holds::node_removal::NodeRemoval;
 use belay_holds::policy::{Settings, Skipped};
-use belay_holds::time::{earlier, later};
+use belay_holds::time::{CLIENT_RETRY, earlier, later};
 use belay_holds::view::hold::HoldSpec;
 use belay_holds::view::{Job, PodView};
 use jiff::{SignedDuration, Timestamp};
@@ -103,7 +103,10 @@ impl DefaultInputs<'_> {
             ..hold.clone()
         };
         let own_grace_seconds = Some(self.pod.shutdown.grace_seconds.into());
-        let grace_seconds = own_grace_seconds.max(hold.grace_period_seconds);
+        // Only the client evicts such a pod. It needs time to retry, and then to see that the pod is gone.
+        let grace_seconds = own_grace_seconds
+            .max(hold.grace_period_seconds)
+            .map(|seconds| seconds.saturating_add(2 * CLIENT_RETRY.as_secs()));
 
         let of_jobs = later(in_drain.requested_at, self.job_wait());
         earlier(

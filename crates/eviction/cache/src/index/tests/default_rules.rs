@@ -362,7 +362,14 @@ fn wait_for_a_job_depends_on_the_client_and_the_node() {
             "admin",
             tainted("aws-node-termination-handler/spot-itn"),
             json!({}),
-            "PodBusy 90",
+            "PodBusy 80",
+        ),
+        // The pod can need its whole grace period, which this client's two minutes include.
+        (
+            "system:serviceaccount:kube-system:aws-node-termination-handler",
+            json!({}),
+            json!({}),
+            "PodBusy 80",
         ),
         (
             "admin",
