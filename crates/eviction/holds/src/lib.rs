@@ -21,6 +21,7 @@ pub mod leaves_last;
 pub mod new_pod;
 pub mod node_affinity;
 pub mod node_removal;
+pub mod operation;
 pub mod own_replica;
 pub mod pinned;
 pub mod policy;

@@ -17,10 +17,10 @@
 use std::collections::BTreeSet;
 
 use belay_kube_rules::labels::HOSTNAME;
-use json_patch::AddOperation;
-use json_patch::jsonptr::PointerBuf;
+use json_patch::PatchOperation;
 use serde_json::{Value, json};
 
+use crate::operation::add;
 use crate::view::hold::{HoldView, Phase};
 
 pub use belay_kube_rules::labels::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
@@ -92,7 +92,7 @@ pub fn nodes_to_avoid(
 /// They only add missing fields or append to an existing list, so they always apply. This matters because a failed patch
 /// blocks pod creation even with `failurePolicy: Ignore`. Returns none if `nodes` is empty, the pod already has the term,
 /// or the affinity is malformed. The API server rejects a malformed pod anyway.
-pub fn patch(nodes: &[String], affinity: &Value) -> Vec<AddOperation> {
+pub fn patch(nodes: &[String], affinity: &Value) -> Vec<PatchOperation> {
     if nodes.is_empty() {
         return Vec::new();
     }
@@ -122,7 +122,7 @@ pub fn patch(nodes: &[String], affinity: &Value) -> Vec<AddOperation> {
 }
 
 /// Returns the operation that adds the expression to one of the pod's own terms.
-fn restrict(index: usize, term: &Value, expression: &Value) -> Option<AddOperation> {
+fn restrict(index: usize, term: &Value, expression: &Value) -> Option<PatchOperation> {
     let index = index.to_string();
     let expressions = &term["preference"]["matchExpressions"];
     let fields = &term["preference"]["matchFields"];
@@ -143,14 +143,7 @@ fn has_elements(list: &Value) -> bool {
     list.as_array().is_some_and(|elements| !elements.is_empty())
 }
 
-fn add(path: &[&str], value: Value) -> AddOperation {
-    AddOperation {
-        path: PointerBuf::from_tokens(path.iter().copied()),
-        value,
-    }
-}
-
-fn add_below_terms(path: &[&str], value: Value) -> AddOperation {
+fn add_below_terms(path: &[&str], value: Value) -> PatchOperation {
     add(&[&TERMS, path].concat(), value)
 }
 

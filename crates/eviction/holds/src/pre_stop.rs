@@ -13,12 +13,12 @@ mod tests;
 use belay_kube_rules::annotations::{self, PRE_STOP_SECONDS};
 use belay_kube_rules::duration::grace_period;
 use jiff::Timestamp;
-use json_patch::jsonptr::PointerBuf;
-use json_patch::{AddOperation, PatchOperation, RemoveOperation};
-use serde_json::{Value, json};
+use json_patch::PatchOperation;
+use serde_json::json;
 
 use crate::handover::{Workload, startup};
 use crate::new_pod::{Container, Hook, NewPod};
+use crate::operation::{add, remove};
 use crate::policy::{self, Consent, Settings};
 use crate::view::Strategy;
 
@@ -207,17 +207,4 @@ fn remove_sleep(pod: &NewPod, added: u32, template_grace_seconds: i64) -> Vec<Pa
         operations.push(remove(&path));
     }
     operations
-}
-
-fn add(path: &[&str], value: Value) -> PatchOperation {
-    PatchOperation::Add(AddOperation {
-        path: PointerBuf::from_tokens(path.iter().copied()),
-        value,
-    })
-}
-
-fn remove(path: &[&str]) -> PatchOperation {
-    PatchOperation::Remove(RemoveOperation {
-        path: PointerBuf::from_tokens(path.iter().copied()),
-    })
 }

@@ -9,16 +9,16 @@
 #[cfg(test)]
 mod tests;
 
-use json_patch::AddOperation;
-use json_patch::jsonptr::PointerBuf;
+use json_patch::PatchOperation;
 use serde_json::{Value, json};
 
 use crate::handover::marks::HELD_LABEL;
+use crate::operation::add;
 
 /// Returns the operations that exclude held pods, given `spec.topologySpreadConstraints` in the admission request.
 ///
 /// The operations only add a missing field or append to an existing list, so they always apply.
-pub fn ignore_held_pods(constraints: &[Value]) -> Vec<AddOperation> {
+pub fn ignore_held_pods(constraints: &[Value]) -> Vec<PatchOperation> {
     let not_held = json!({ "key": HELD_LABEL, "operator": "DoesNotExist" });
     constraints
         .iter()
@@ -28,19 +28,19 @@ pub fn ignore_held_pods(constraints: &[Value]) -> Vec<AddOperation> {
 }
 
 /// Returns the operation that adds an expression to the selector of the constraint at `index`, if it needs one.
-fn add_expression(index: usize, constraint: &Value, expression: &Value) -> Option<AddOperation> {
+fn add_expression(index: usize, constraint: &Value, expression: &Value) -> Option<PatchOperation> {
     let selector = &constraint["labelSelector"];
     let has_labels = selector["matchLabels"]
         .as_object()
         .is_some_and(|labels| !labels.is_empty());
     let index = index.to_string();
-    let mut path = PointerBuf::from_tokens([
+    let mut path = vec![
         "spec",
         "topologySpreadConstraints",
         &index,
         "labelSelector",
         "matchExpressions",
-    ]);
+    ];
 
     // An empty selector counts no pods, but would count nearly all of them with the expression
     // (`pkg/scheduler/framework/plugins/podtopologyspread/common.go`, `countPodsMatchSelector`).
@@ -49,10 +49,10 @@ fn add_expression(index: usize, constraint: &Value, expression: &Value) -> Optio
         // The expression can already be present, because the API server reinvokes the webhook if a later webhook
         // changed the pod.
         Value::Array(terms) if (has_labels || !terms.is_empty()) && !terms.contains(expression) => {
-            path.push_back("-");
+            path.push("-");
             expression.clone()
         }
         _ => return None,
     };
-    Some(AddOperation { path, value })
+    Some(add(&path, value))
 }

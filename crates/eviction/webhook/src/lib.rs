@@ -246,7 +246,9 @@ impl Endpoint {
 
     async fn answer(&self, handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
         if request.exceeds_limits() {
-            return allow_unchecked("the request exceeds the webhook's size limits");
+            return AdmissionResponse::allow_unchecked(
+                "the request exceeds the webhook's size limits",
+            );
         }
 
         match self {
@@ -429,25 +431,12 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
         UnservedReason::Panicked => "internal error (see the webhook's logs)",
         UnservedReason::TimedOut => "the webhook timed out",
     };
-    let answer = allow_unchecked(reason);
+    let answer = AdmissionResponse::allow_unchecked(reason);
     reply(&answer, review.api_version.as_deref(), &request.uid)
 }
 
-fn allow_unchecked(reason: &str) -> AdmissionResponse {
-    AdmissionResponse::allow_with_warning(format!(
-        "belay: {reason}; request allowed without checks"
-    ))
-}
-
 fn reply(answer: &AdmissionResponse, api_version: Option<&str>, uid: &str) -> Response {
-    let patch_bytes = answer.patch.as_ref().map_or(0, Vec::len);
-    let bytes = if patch_bytes > limits::MAX_PATCH_BYTES {
-        allow_unchecked("the patch exceeds the webhook's size limits").encode(api_version, uid)
-    } else {
-        answer.encode(api_version, uid)
-    };
-
-    let mut response = Response::new(bytes.into());
+    let mut response = Response::new(answer.encode(api_version, uid).into());
     response.headers_mut().insert(
         header::CONTENT_TYPE,
         HeaderValue::from_static("application/json"),

@@ -10,8 +10,7 @@ use std::borrow::Cow;
 
 use belay_holds::new_pod::NewPod;
 use belay_holds::{node_affinity, pre_stop, topology_spread};
-use json_patch::jsonptr::PointerBuf;
-use json_patch::{AddOperation, PatchOperation};
+use json_patch::PatchOperation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
@@ -40,10 +39,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, NewPod>) -> AdmissionRe
         };
         creation.patch()
     });
-    AdmissionResponse {
-        patch,
-        ..AdmissionResponse::default()
-    }
+    AdmissionResponse::allow_with_patch(patch.unwrap_or_default())
 }
 
 fn is_mirror(pod: &NewPod) -> bool {
@@ -68,8 +64,8 @@ struct Creation<'a> {
 }
 
 impl Creation<'_> {
-    /// Returns the JSON Patch, or `None` if the pod remains unchanged.
-    fn patch(&self) -> Option<Vec<u8>> {
+    /// Returns the JSON Patch, or `None` if Belay must not change the pod.
+    fn patch(&self) -> Option<Vec<PatchOperation>> {
         let Self {
             handlers,
             settings,
@@ -91,28 +87,24 @@ impl Creation<'_> {
             return None;
         }
 
-        let mut additions = Vec::new();
+        let mut operations = Vec::new();
         if is_replacement {
             let own_affinity = match &pod.spec.affinity {
                 Some(raw) => serde_json::from_str(raw.get()).ok()?,
                 None => Value::Null,
             };
             let nodes = index.nodes_to_avoid(namespace, workload, pod);
-            additions = node_affinity::patch(&nodes, &own_affinity);
-            if !additions.is_empty() {
+            operations = node_affinity::patch(&nodes, &own_affinity);
+            if !operations.is_empty() {
                 handlers.metrics.affinity_added();
             }
-            additions.extend(self.spread_without_held_pods().unwrap_or_default());
+            operations.extend(self.spread_without_held_pods().unwrap_or_default());
         }
 
-        let mut operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
         if consent.is_some() {
             operations.extend(self.sleep());
         }
-        if operations.is_empty() {
-            return None;
-        }
-        serde_json::to_vec(&operations).ok()
+        Some(operations)
     }
 
     /// Returns whether a change could prevent the pod's creation. Without a working watch, Belay would not notice that.
@@ -131,7 +123,7 @@ impl Creation<'_> {
 
     /// Returns the operations that exclude held pods from the pod's topology spread, or `None` if Belay cannot label
     /// held pods, or the constraints are unset or cannot be parsed.
-    fn spread_without_held_pods(&self) -> Option<Vec<AddOperation>> {
+    fn spread_without_held_pods(&self) -> Option<Vec<PatchOperation>> {
         if !self.settings.default_policy.settings.can_mark_pods() {
             return None;
         }
@@ -154,23 +146,9 @@ impl Creation<'_> {
     }
 }
 
-/// Serializes the operations as a JSON Patch.
-pub fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
-    let operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
-    serde_json::to_vec(&operations).ok()
-}
-
 /// Returns whether Belay can add its annotations without exceeding the API server's size limit.
 pub fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
     belay_kube_rules::annotations::has_capacity(meta.annotations.as_ref())
-}
-
-/// Returns an operation that adds `value` at the path `keys` under `metadata`.
-pub fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
-    AddOperation {
-        path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()),
-        value,
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use belay_busy_rules::eviction::ORIGINAL_POD_GONE;
+use json_patch::PatchOperation;
 use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -197,8 +198,8 @@ pub struct AdmissionResponse {
     pub denial: Option<Denial>,
     /// Warnings for the client to print.
     pub warnings: Vec<String>,
-    /// The serialized JSON Patch. `None` if the object is not modified.
-    pub patch: Option<Vec<u8>>,
+    /// The JSON Patch, which is empty if the object is not modified.
+    pub patch: Vec<PatchOperation>,
 }
 
 /// A denial with HTTP 429, like that of a PodDisruptionBudget. Most eviction clients retry on this status.
@@ -272,9 +273,27 @@ impl AdmissionResponse {
         }
     }
 
-    /// Encodes the response to the review with this UID.
+    /// Allows the request, and warns that Belay did not check it.
+    pub(crate) fn allow_unchecked(reason: &str) -> Self {
+        Self::allow_with_warning(format!("belay: {reason}; request allowed without checks"))
+    }
+
+    /// Allows the request, and modifies its object unless the patch is empty.
+    pub fn allow_with_patch(patch: Vec<PatchOperation>) -> Self {
+        Self {
+            patch,
+            ..Self::default()
+        }
+    }
+
+    /// Encodes the response to the review with this UID. A patch above the size limit is replaced with a warning.
     pub fn encode(&self, api_version: Option<&str>, uid: &str) -> Vec<u8> {
-        let patch = self.patch.as_ref();
+        let patch = (!self.patch.is_empty()).then(|| to_json(&self.patch));
+        if patch.as_ref().map_or(0, Vec::len) > limits::MAX_PATCH_BYTES {
+            let answer = Self::allow_unchecked("the patch exceeds the webhook's size limits");
+            return answer.encode(api_version, uid);
+        }
+
         let review = WireReview {
             api_version: api_version.unwrap_or(V1),
             kind: "AdmissionReview",
@@ -283,13 +302,17 @@ impl AdmissionResponse {
                 allowed: self.denial.is_none(),
                 status: self.denial.as_ref().map(Denial::status),
                 warnings: &self.warnings,
-                patch_type: patch.map(|_| "JSONPatch"),
+                patch_type: patch.as_ref().map(|_| "JSONPatch"),
                 patch: patch.map(|patch| BASE64_STANDARD.encode(patch)),
             },
         };
-        // Strings, numbers and structs of them always serialize.
-        serde_json::to_vec(&review).unwrap_or_default()
+        to_json(&review)
     }
+}
+
+fn to_json(value: &impl Serialize) -> Vec<u8> {
+    // Strings, numbers, JSON values and structs of them always serialize.
+    serde_json::to_vec(value).unwrap_or_default()
 }
 
 impl Denial {

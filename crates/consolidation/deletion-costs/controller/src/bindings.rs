@@ -17,11 +17,12 @@ use std::time::Duration;
 use crate::metrics::CostMetrics;
 use belay_cost_ranking::bind_annotations;
 use belay_cost_ranking::cluster::{Cluster, KnownPod};
+use belay_holds::operation::add;
 use belay_webhook::Handler;
 use belay_webhook::binding::{Binding, BindingMeta, MAX_CONCURRENT_READS};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use json_patch::AddOperation;
+use json_patch::PatchOperation;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -35,7 +36,7 @@ use belay_cache::subset::PodSubset;
 use belay_client::tasks::without_blocking;
 use belay_client::watch::Health;
 use belay_webhook::Handlers;
-use belay_webhook::pods::{add_to_metadata, encode, has_annotation_capacity};
+use belay_webhook::pods::has_annotation_capacity;
 use belay_webhook::review::{AdmissionResponse, Request};
 
 /// The path for pod bindings.
@@ -134,11 +135,8 @@ impl Handler for BindingHandler {
         request: &'a Request<'_>,
     ) -> BoxFuture<'a, AdmissionResponse> {
         Box::pin(async move {
-            let patch = cost_patch(self, handlers, request).await.and_then(encode);
-            AdmissionResponse {
-                patch,
-                ..AdmissionResponse::default()
-            }
+            let patch = cost_patch(self, handlers, request).await;
+            AdmissionResponse::allow_with_patch(patch.unwrap_or_default())
         })
     }
 }
@@ -148,7 +146,7 @@ async fn cost_patch(
     state: &BindingHandler,
     handlers: &Handlers,
     request: &Request<'_>,
-) -> Option<Vec<AddOperation>> {
+) -> Option<Vec<PatchOperation>> {
     if !state.is_cache_healthy() {
         return None;
     }
@@ -216,7 +214,7 @@ struct PendingBind<'a> {
 
 impl PendingBind<'_> {
     /// Returns the patch that sets the pod's cost, if it gets one. Records the bind in `cluster`, except for a dry run.
-    fn assign_cost(&self, cluster: &mut Cluster, now: Timestamp) -> Option<Vec<AddOperation>> {
+    fn assign_cost(&self, cluster: &mut Cluster, now: Timestamp) -> Option<Vec<PatchOperation>> {
         let pod = &self.pod.pod;
         let cost = cluster.value_at_bind(pod, self.node, now);
         let operations = cost.and_then(|cost| self.patch(cost));
@@ -230,7 +228,7 @@ impl PendingBind<'_> {
 
     /// Builds the patch for the Binding. Returns `None` if the pod already has a cost or no capacity for the
     /// annotations, or if the Binding has one of these annotations.
-    fn patch(&self, cost: i32) -> Option<Vec<AddOperation>> {
+    fn patch(&self, cost: i32) -> Option<Vec<PatchOperation>> {
         if !self.has_annotation_capacity || self.pod.present.is_some() {
             return None;
         }
@@ -243,12 +241,12 @@ impl PendingBind<'_> {
         }
 
         let resource_version = json!(self.pod.resource_version);
-        let mut operations = vec![add_to_metadata(&["resourceVersion"], resource_version)];
+        let mut operations = vec![add(&["metadata", "resourceVersion"], resource_version)];
         if self.binding.annotations.is_none() {
-            operations.push(add_to_metadata(&["annotations"], json!({})));
+            operations.push(add(&["metadata", "annotations"], json!({})));
         }
         for (key, value) in annotations {
-            operations.push(add_to_metadata(&["annotations", key], json!(value)));
+            operations.push(add(&["metadata", "annotations", key], json!(value)));
         }
         Some(operations)
     }

@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 
 use belay_annotations::ownership::Key;
 use belay_busy_rules::{StateInputs, create};
+use belay_holds::operation::add;
 use belay_webhook::Handler;
 use belay_webhook::pods::has_annotation_capacity;
 use futures::future::BoxFuture;
-use json_patch::AddOperation;
+use json_patch::PatchOperation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use serde_json::json;
 
 use belay_cache::project;
 use belay_webhook::Handlers;
-use belay_webhook::pods::{add_to_metadata, encode};
 use belay_webhook::review::{AdmissionResponse, Request};
 
 /// The path for creations of pods that busy rules select.
@@ -64,10 +64,7 @@ fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
     if !request.is_dry_run() {
         handlers.metrics.hints_added_on_create();
     }
-    AdmissionResponse {
-        patch: encode(hints_patch(&pod.metadata, &hints)),
-        ..AdmissionResponse::default()
-    }
+    AdmissionResponse::allow_with_patch(hints_patch(&pod.metadata, &hints))
 }
 
 /// Parses the pod and sets its namespace from the request. Returns `None` if it has neither `name` nor `generateName`.
@@ -101,20 +98,20 @@ fn initial_hints(
 }
 
 /// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.
-fn hints_patch(meta: &ObjectMeta, hints: &BTreeMap<Key, String>) -> Vec<AddOperation> {
+fn hints_patch(meta: &ObjectMeta, hints: &BTreeMap<Key, String>) -> Vec<PatchOperation> {
     let mut operations = Vec::new();
 
     let has_hint_in = |field: &str| hints.keys().any(|key| metadata_field(key) == field);
     if meta.labels.is_none() && has_hint_in("labels") {
-        operations.push(add_to_metadata(&["labels"], json!({})));
+        operations.push(add(&["metadata", "labels"], json!({})));
     }
     if meta.annotations.is_none() && has_hint_in("annotations") {
-        operations.push(add_to_metadata(&["annotations"], json!({})));
+        operations.push(add(&["metadata", "annotations"], json!({})));
     }
 
     for (key, value) in hints {
-        let path = [metadata_field(key), key.name()];
-        operations.push(add_to_metadata(&path, json!(value)));
+        let path = ["metadata", metadata_field(key), key.name()];
+        operations.push(add(&path, json!(value)));
     }
     operations
 }

@@ -1,5 +1,3 @@
-use json_patch::PatchOperation;
-
 use super::*;
 use crate::testing::hold;
 
@@ -15,7 +13,7 @@ fn avoided(phase: Phase, being_removed: &[&str]) -> Vec<String> {
     )
 }
 
-fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
+fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<PatchOperation> {
     super::patch(nodes, affinity.unwrap_or(&Value::Null))
 }
 
@@ -29,10 +27,7 @@ fn new_pod_gets_only_a_preferred_node_affinity() {
         let nodes = avoided(phase, &["node-7"]);
         assert_eq!(
             patch(&nodes, None),
-            [AddOperation {
-                path: "/spec/affinity".parse().unwrap(),
-                value: expected.clone()
-            }]
+            [add(&["spec", "affinity"], expected.clone())]
         );
         assert_eq!(
             patch(&nodes, Some(&expected)),
@@ -72,14 +67,7 @@ fn own_preferences_keep_their_rank_but_do_not_favor_the_held_pods_node() {
         let terms = json!([{"weight": 50, "preference": preference}]);
         let mut pod = json!({"spec": {"affinity": {"nodeAffinity": {PREFERRED: terms}}}});
         let operations = patch(&nodes, Some(&pod["spec"]["affinity"]));
-        json_patch::patch(
-            &mut pod,
-            &operations
-                .into_iter()
-                .map(PatchOperation::Add)
-                .collect::<Vec<_>>(),
-        )
-        .unwrap();
+        json_patch::patch(&mut pod, &operations).unwrap();
         assert_eq!(
             pod["spec"]["affinity"]["nodeAffinity"][PREFERRED],
             json!([{"weight": 50, "preference": expected}, {"weight": 1, "preference": {"matchExpressions": [away]}}])
@@ -114,10 +102,7 @@ fn missing_parent_fields_produce_the_same_affinity() {
         json!({"nodeAffinity": {}}),
         json!({"nodeAffinity": {PREFERRED: []}}),
     ] {
-        let operations: Vec<_> = patch(&nodes, Some(&affinity))
-            .into_iter()
-            .map(PatchOperation::Add)
-            .collect();
+        let operations = patch(&nodes, Some(&affinity));
         let mut pod = json!({"spec": {"affinity": affinity}});
         json_patch::patch(&mut pod, &operations).unwrap();
         assert_eq!(pod["spec"]["affinity"], expected);

@@ -1,5 +1,3 @@
-use json_patch::PatchOperation;
-
 use super::*;
 
 #[test]
@@ -46,10 +44,7 @@ fn selectors_exclude_held_pods_once_and_empty_selectors_stay_empty() {
             )
         })
         .unzip();
-    let operations: Vec<_> = ignore_held_pods(&before)
-        .into_iter()
-        .map(PatchOperation::Add)
-        .collect();
+    let operations = ignore_held_pods(&before);
     let mut pod = json!({"spec": {"topologySpreadConstraints": before}});
     json_patch::patch(&mut pod, &operations).unwrap();
     assert_eq!(pod["spec"]["topologySpreadConstraints"], json!(after));

@@ -104,13 +104,14 @@ fn denial_has_the_shape_of_a_pdb_denial() {
 #[test]
 fn allowed_response_includes_warnings_and_patch() {
     let answer = AdmissionResponse {
-        patch: Some(b"[]".to_vec()),
+        patch: vec![belay_holds::operation::add(&["a"], 1.into())],
         ..AdmissionResponse::allow_with_warning("belay: look".into())
     };
     let wire: serde_json::Value =
         serde_json::from_slice(&answer.encode(Some("admission.k8s.io/v1"), "u")).unwrap();
+    let patch = BASE64_STANDARD.encode(r#"[{"op":"add","path":"/a","value":1}]"#);
     assert_eq!(
         wire["response"],
-        serde_json::json!({"uid": "u", "allowed": true, "warnings": ["belay: look"], "patchType": "JSONPatch", "patch": "W10="})
+        serde_json::json!({"uid": "u", "allowed": true, "warnings": ["belay: look"], "patchType": "JSONPatch", "patch": patch})
     );
 }
