@@ -204,16 +204,16 @@ impl State {
         }
     }
 
-    /// Returns the write of a [record] if a drain has caused a loss that no hold shows. Belay records nothing for a workload
+    /// Returns the write of a [record] of a loss in a drain, unless a hold shows it. Belay records nothing for a workload
     /// that is outside the default policy's namespaces and has not opted in.
     fn record_removal(
         &self,
         removal: &PodRemoval,
+        loss: Loss,
         default: &DefaultPolicy,
         rules: &Rules,
     ) -> Option<Action> {
         let pod = &removal.pod;
-        let loss = self.loss_in_drain(removal)?;
         let reasons = [HoldReason::Handover, HoldReason::Busy, HoldReason::Retire];
         if reasons
             .into_iter()
@@ -263,8 +263,11 @@ impl Index {
         let verdict = state.with_removal_facts(&removal.pod, default, |facts| {
             unprotected::check(&removal, facts, rules, now)
         });
-        let record = state.record_removal(&removal, default, rules);
-        let loss = state.loss_in_drain(&removal);
+        let loss = match verdict {
+            Verdict::Undecided => None,
+            _ => state.loss_in_drain(&removal),
+        };
+        let record = loss.and_then(|loss| state.record_removal(&removal, loss, default, rules));
         let is_lost_after_hold = matches!(loss, Some(Loss::Job | Loss::Majority))
             && state.was_held(&removal, HoldReason::Busy);
 

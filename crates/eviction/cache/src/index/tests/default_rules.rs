@@ -14,6 +14,7 @@ use belay_holds::answer::Answer;
 use belay_holds::eviction::busy::{ReplicaMemory, Step};
 use belay_holds::eviction::{self, BusyRuleResult, EvictionOutcome};
 use belay_holds::hold::Request;
+use belay_holds::time::COMPONENT_WAIT;
 use belay_holds::view::hold::{HoldStatus, Outcome, hold_name};
 use belay_kube_rules::Moment;
 use jiff::SignedDuration;
@@ -242,7 +243,7 @@ impl Scene {
         for removal in self.dirty.take_removals() {
             if let Some(Action::RecordEviction { status, .. }) = self
                 .index
-                .check_removal(&removal, default_policy, rules, removal.at)
+                .check_removal(&removal, default_policy, rules, removal.at + COMPONENT_WAIT)
                 .record
             {
                 assert_eq!(status.outcome, Some(Outcome::Unprotected));
@@ -610,9 +611,12 @@ fn eviction_of_a_job_is_recorded_in_a_drain_unless_it_was_held() {
         rules,
         ..
     } = &scene.settings;
-    let check = scene
-        .index
-        .check_removal(&removals[0], default_policy, rules, removals[0].at);
+    let check = scene.index.check_removal(
+        &removals[0],
+        default_policy,
+        rules,
+        removals[0].at + COMPONENT_WAIT,
+    );
     assert_eq!(check.record, None);
     assert!(check.is_lost);
 }
