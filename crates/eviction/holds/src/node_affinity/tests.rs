@@ -96,7 +96,7 @@ fn truncated_node_list_includes_the_held_pods_node() {
 #[test]
 fn missing_parent_fields_produce_the_same_affinity() {
     let nodes = avoided(Phase::Active, &[]);
-    let expected = patch(&nodes, None).remove(0).value;
+    let expected = json!(patch(&nodes, None))[0]["value"].take();
     for affinity in [
         json!({}),
         json!({"nodeAffinity": {}}),
@@ -140,7 +140,7 @@ fn the_patch_adds_only_what_is_absent() {
     for (name, affinity, expected) in table {
         let path = patch(&avoided(Phase::Active, &[]), Some(&affinity))
             .pop()
-            .map(|add| add.path.to_string());
+            .map(|add| add.path().to_string());
         assert_eq!(path.as_deref(), expected, "{name}");
     }
 }
