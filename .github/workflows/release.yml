@@ -78,7 +78,7 @@ jobs:
           - { target: x86_64-pc-windows-msvc, runner: windows-2025 }
     env:
       TARGET: ${{ matrix.target }}
-      BINARY: target/${{ matrix.target }}/dist/belay${{ contains(matrix.target, 'windows') && '.exe' || '' }}
+      BINARY: target/${{ matrix.target }}/release/belay${{ contains(matrix.target, 'windows') && '.exe' || '' }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -96,7 +96,7 @@ jobs:
           # On Windows, users then need no Visual C++ runtime, and the runner needs no NASM.
           CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
           AWS_LC_SYS_PREBUILT_NASM: "1"
-        run: cargo build --profile dist --locked --package belay --bin belay --target "$TARGET"
+        run: cargo build --release --locked --package belay --bin belay --target "$TARGET"
       - name: Run the binary
         run: '"$BINARY" plan --from docs/examples/gpu-cluster.yaml'
       - uses: actions/upload-artifact@v6

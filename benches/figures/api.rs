@@ -1,4 +1,4 @@
-//! Runs the `dist` build of `belay webhook` against a fake API server with any number of pods.
+//! Runs the release build of `belay webhook` against a fake API server with any number of pods.
 //!
 //! The fake runs in this process, on the loopback interface. It serves paginated lists and idle watches. A real API
 //! server takes minutes to populate, and its own work would affect the measurements.

@@ -1,4 +1,4 @@
-//! Prints Belay's latency, throughput and memory use with their targets. `cargo xtask bench` runs this from a `dist`
+//! Prints Belay's latency, throughput and memory use with their targets. `cargo xtask bench` runs this from a release
 //! build. No test depends on the results, because they get worse on a busy machine.
 
 mod api;

@@ -25,9 +25,6 @@ pub(crate) struct BenchArgs {
         "load", "ready", "memory", "planner", "forecast", "serve", "shapes", "plan", "savings", "upgrade", EXECUTE,
     ])]
     parts: Vec<String>,
-    /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
-    #[arg(long, default_value = "dist", value_parser = ["dist", "release"], conflicts_with = "write")]
-    profile: String,
     /// Update the table in contributing/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
@@ -66,7 +63,6 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         .chain(STANDALONE.into_iter().filter(|part| is_selected(part)))
         .collect();
     let built = build(
-        &args.profile,
         benches
             .iter()
             .copied()
@@ -118,18 +114,14 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
 
 /// Builds `belay` and the benchmarks. With one build per package, the dependencies would get different features, and be
 /// compiled several times.
-fn build<'a>(
-    profile: &str,
-    benches: impl Iterator<Item = &'a str>,
-) -> anyhow::Result<Vec<Executable>> {
+fn build<'a>(benches: impl Iterator<Item = &'a str>) -> anyhow::Result<Vec<Executable>> {
     let mut cargo = workspace::cargo();
     cargo.args([
         "build",
         "--locked",
         "--workspace",
         "--bin=belay",
-        "--profile",
-        profile,
+        "--release",
     ]);
     workspace::build(cargo.args(benches.map(|bench| format!("--bench={bench}"))))
 }

@@ -1,9 +1,9 @@
-//! The `image` test stage: builds the Dockerfile's last stage offline from the `dist` binary, and inspects the image.
+//! The `image` test stage: builds the Dockerfile's last stage offline from the release binary, and inspects the image.
 //!
 //! The binary and root filesystem come from the scripts that the Dockerfile's first stage calls. The Dockerfile is used
 //! from its last `FROM` on. So the test covers the shipped image, except for the first stage's base image.
 //!
-//! Only a full `dist` build shows the binary's size and that it links statically. The build is cached in the target
+//! Only a full release build shows the binary's size and that it links statically. The build is cached in the target
 //! directory, so later runs recompile only what changed.
 
 use std::fs;

@@ -35,7 +35,7 @@ enum Command {
     Image,
     #[command(flatten)]
     Cluster(cluster::Command),
-    /// Measure a build with the `dist` profile. Exits with code 1 if a target is missed or cannot be measured.
+    /// Measure a release build. Exits with code 1 if a target is missed or cannot be measured.
     Bench(bench::BenchArgs),
     /// Fuzz the code that parses untrusted input.
     Fuzz {

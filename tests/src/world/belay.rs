@@ -566,7 +566,7 @@ pub fn binary() -> anyhow::Result<PathBuf> {
     let profile = if cfg!(debug_assertions) {
         "dev"
     } else {
-        "dist"
+        "release"
     };
     let output = Command::new(cargo)
         .current_dir(workspace())

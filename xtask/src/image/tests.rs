@@ -16,7 +16,7 @@ fn unexpected_dockerfile_is_rejected() {
     let copy = "COPY --from=build /rootfs /\n";
     let variants = [
         original.replace("image/rootfs.sh", "cp"),
-        original.replace("$(image/build.sh)", "target/dist/belay"),
+        original.replace("$(image/build.sh)", "target/release/belay"),
         original.replace(copy, "COPY --from=build /src /\n"),
         original.replace(
             copy,
