@@ -293,43 +293,26 @@ async fn json_is_the_unchanged_forecast() {
 
 #[tokio::test]
 async fn documented_output_is_up_to_date() {
-    // The page, the flags, and whether the page shows the fixes.
     let table = [
         (
             "docs/guides/cluster-upgrade.md",
             "--node-pool general --evictor eks",
-            false,
         ),
-        ("docs/guides/cluster-upgrade.md", "--outage zone", false),
+        ("docs/guides/cluster-upgrade.md", "--outage zone"),
         (
             "docs/guides/pull-requests.md",
             "--all -f docs/examples/change.yaml",
-            true,
         ),
     ];
-    for (name, line, has_fixes) in table {
+    for (name, line) in table {
         let mut page = Page::new(None, false);
         write_screen(&mut page, &forecast_example(line).await.unwrap());
         belay_testing::generated::assert_console_output(
             name,
             &format!("belay forecast {line} --from {EXAMPLE}"),
-            &if has_fixes {
-                page.text().to_owned()
-            } else {
-                excerpt(page.text())
-            },
+            page.text(),
         );
     }
-}
-
-/// Keeps the verdict and the list of findings.
-fn excerpt(output: &str) -> String {
-    let sections: Vec<&str> = output
-        .split("\n\n")
-        .take_while(|text| text.starts_with("Forecast:") || text.contains("\n  - "))
-        .filter(|text| !text.starts_with("Warnings"))
-        .collect();
-    sections.join("\n\n") + "\n…\n"
 }
 
 #[test]
