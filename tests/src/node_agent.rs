@@ -1,9 +1,9 @@
 //! Simulates the kubelets: every Node labeled `belay.dev/simulated=true` becomes Ready, and pods bound to it run.
 //!
 //! An HTTP server in this process serves pods with the image `belay.dev/web`. Pods whose image has a registered program
-//! ([`NodeAgent::register_program`]) run that program. All other containers do nothing. Each pod has its own address
-//! and is Ready only while it serves. It is stopped as a kubelet would stop it (preStop, grace period, SIGKILL), and
-//! its object is deleted after it has terminated.
+//! ([`NodeAgent::register_program`]) run that program. The command `sleep SECONDS` ends after that time, and all other
+//! containers do nothing. Each pod has its own address and is Ready only while it serves. It is stopped as a kubelet
+//! would stop it (preStop, grace period, SIGKILL), and its object is deleted after it has terminated.
 //!
 //! The agent runs one node watch, one pod watch, one heartbeat task per node and one task per pod. It can rebuild all
 //! of its state from a list, and retries every write until the API server responds. As with a kubelet, an API server

@@ -41,22 +41,9 @@ pub struct DemoArgs {
     /// A Belay image that the cluster can pull. Required with --kubeconfig, unless Belay is already installed.
     #[arg(long, requires = "kubeconfig", value_name = "REPOSITORY:TAG")]
     pub image: Option<String>,
-    /// The web server's image in the cluster of --kubeconfig.
-    #[arg(
-        long,
-        requires = "kubeconfig",
-        value_name = "IMAGE",
-        default_value = "nginx:alpine"
-    )]
-    pub web_image: String,
-    /// The port that this image listens on.
-    #[arg(
-        long,
-        requires = "kubeconfig",
-        value_name = "PORT",
-        default_value_t = 80
-    )]
-    pub web_port: u16,
+    /// Replaces the example's image in the cluster of --kubeconfig. It must serve HTTP on port 8080, as a user other than root.
+    #[arg(long, requires = "kubeconfig", value_name = "IMAGE")]
+    pub web_image: Option<String>,
 }
 
 /// The arguments of `conformance`.

@@ -167,10 +167,32 @@ impl ContainerRunner {
         let program = self.host.programs.read().get(short_name(image)).cloned();
         if let Some(program) = program {
             program::run(self, &program).await
+        } else if let Some(duration) = self.sleep_command() {
+            self.sleep(duration).await
         } else if without_version(image) == WEB_IMAGE {
             web::run(self).await
         } else {
             self.idle().await
+        }
+    }
+
+    /// Returns the duration if the container's command is `sleep SECONDS`.
+    fn sleep_command(&self) -> Option<Duration> {
+        match self.spec.command.as_deref()? {
+            [program, seconds] if program == "sleep" => {
+                seconds.parse().ok().map(Duration::from_secs)
+            }
+            _ => None,
+        }
+    }
+
+    /// Runs a container that succeeds after the duration, and fails if it is stopped earlier.
+    async fn sleep(&self, duration: Duration) -> Termination {
+        self.set_running();
+        self.set_ready(true);
+        tokio::select! {
+            () = tokio::time::sleep(duration) => Termination::with_code(0),
+            _ = self.wait_for_exit() => Termination::with_code(137),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The web server that `demo` and `conformance` drain, and its HandoverPolicy.
+//! The web server that `conformance` drains, and its HandoverPolicy.
 
 use std::time::Duration;
 

@@ -1,47 +1,54 @@
-//! Runs the quick start, from a forecast of downtime to a drain that Belay holds.
+//! Runs the quick start: a drain without Belay, and a drain that Belay holds.
 
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Cluster, Namespace, test_alone};
-use belay_testing::generated::assert_console_output;
 use belay_testing::repository;
 use serde_json::json;
+
+use crate::support::SOON;
 
 const QUICK_START: &str = "docs/getting-started/quickstart.md";
 
 #[test]
-fn quick_start_goes_from_downtime_to_a_handover() {
+fn quick_start_loses_its_job_only_without_belay() {
     test_alone("example", async |ns: &Namespace| {
         let cluster = ns.cluster();
-        // The page shows this node's name, so the pod must start there.
-        cluster.add_nodes(&["node-1".to_owned()]).await?;
-        let node = run(cluster, &(block("kubectl apply")? + "echo $node")).await?;
-        ensure!(node.trim_end().ends_with("node-1"), "{node}");
-        cluster.add_nodes(&["node-2".to_owned()]).await?;
+        cluster
+            .add_nodes(&["node-1".to_owned(), "node-2".to_owned()])
+            .await?;
+        run(cluster, &block("kubectl apply")?).await?;
 
-        let forecast = r#"belay forecast "$node" -n belay-shop"#;
-        let output = run(cluster, forecast).await?;
-        let server = cluster.control_plane().server().ip().to_string();
-        let excerpt = findings(&output)?.replace(&server, "example.com");
-        assert_console_output(QUICK_START, forecast, &excerpt);
+        let drain = block("kubectl create job -n belay-shop without-belay")?;
+        run(cluster, &drain).await?;
+        wait_for_job(cluster, "without-belay", "Failed").await?;
 
         let values = json!({"evictionHold": {"defaultPolicy": {"enabled": true}}});
         cluster.install_belay(values).await?;
 
-        let drain = format!("{{ {} }} 2>&1", block("kubectl drain")?);
-        let output = run(cluster, &drain).await?;
-        for line in [
-            "denied the request: belay: holding checkout-",
-            "node/node-1 drained",
-        ] {
-            ensure!(output.contains(line), "{output}");
+        let drain = block("kubectl create job -n belay-shop with-belay")?;
+        let output = run(cluster, &format!("{{ {drain} }} 2>&1")).await?;
+        for text in ["denied the request: belay: holding checkout-", " drained"] {
+            ensure!(output.contains(text), "{output}");
         }
+        wait_for_job(cluster, "with-belay", "Complete").await?;
 
-        let output = run(cluster, &block("kubectl get evictionholds")?).await?;
-        ensure!(output.contains("HandedOver"), "{output}");
-        Ok(())
+        ns.eventually("the records show each outcome", SOON, async || {
+            let output = run(cluster, &block("kubectl get evictionholds")?).await?;
+            for outcome in ["HandedOver", "JobEnded", "MajorityKept"] {
+                ensure!(output.contains(outcome), "{output}");
+            }
+            ensure!(!output.contains("Unprotected"), "{output}");
+            Ok(())
+        })
+        .await
     });
+}
+
+async fn wait_for_job(cluster: &Cluster, name: &str, condition: &str) -> anyhow::Result<()> {
+    let command = format!("kubectl wait -n belay-shop job/{name} --for=condition={condition}");
+    run(cluster, &command).await.map(drop)
 }
 
 /// Returns the quick start's code block that starts with this command.
@@ -57,23 +64,11 @@ fn block(command: &str) -> anyhow::Result<String> {
 
 /// Runs commands in the repository's root, as a reader does. Returns their standard output.
 async fn run(cluster: &Cluster, commands: &str) -> anyhow::Result<String> {
-    let script = format!(
-        r#"cd "$ROOT"; node=node-1; belay() {{ "$BELAY" "$@"; }}; kubectl() {{ "$KUBECTL" "$@"; }}; {commands}"#
-    );
+    let script = format!(r#"cd "$ROOT"; kubectl() {{ "$KUBECTL" "$@"; }}; {commands}"#);
     cluster
         .tool(Path::new("/bin/sh"), ["-ec", &script])
         .env("ROOT", repository())
-        .env("BELAY", cluster.belay_binary().await?)
         .env("KUBECTL", &cluster.programs().kubectl)
         .ok()
         .await
-}
-
-/// Returns a forecast up to its first duration, which depends on how fast the pod started.
-fn findings(forecast: &str) -> anyhow::Result<String> {
-    let last = "Deployment/belay-shop/checkout";
-    let (before, _) = forecast
-        .split_once(last)
-        .with_context(|| forecast.to_owned())?;
-    Ok(format!("{before}{last} …\n"))
 }

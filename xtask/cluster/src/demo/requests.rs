@@ -1,6 +1,5 @@
 //! The client that sends requests to the workload and counts failures.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use belay_e2e::load::Load;
 use kube::Client;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::MissedTickBehavior;
 
 /// Requests per second.
 pub(super) const RATE: u32 = 50;
@@ -22,25 +21,6 @@ const FIRST_RESPONSES_TIMEOUT: Duration = Duration::from_mins(1);
 pub(super) struct Tally {
     pub(super) answered: u64,
     pub(super) failed: u64,
-    /// The longest time between two successful responses.
-    pub(super) longest_gap: Duration,
-    /// The number of denied evictions.
-    pub(super) held: usize,
-}
-
-impl fmt::Display for Tally {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            answered,
-            failed,
-            longest_gap,
-            ..
-        } = self;
-        write!(
-            f,
-            "requests: {answered} succeeded, {failed} failed; longest gap between responses: {longest_gap:.1?}"
-        )
-    }
 }
 
 /// A stream of requests that runs until it is stopped.
@@ -70,8 +50,6 @@ impl Requests {
                 Tally {
                     answered: served.ok,
                     failed: served.failed(),
-                    longest_gap: served.longest_gap,
-                    held: 0,
                 }
             }
             Self::Proxy(proxied) => proxied.stop(),
@@ -81,19 +59,13 @@ impl Requests {
 
 /// Requests that are sent through the API server.
 pub(super) struct Proxied {
-    count: Arc<Mutex<Count>>,
+    count: Arc<Mutex<Tally>>,
     task: JoinHandle<()>,
-}
-
-#[derive(Default)]
-struct Count {
-    tally: Tally,
-    last_success: Option<Instant>,
 }
 
 impl Proxied {
     pub(super) fn start(client: Client, namespace: &str, service: &str) -> Self {
-        let count: Arc<Mutex<Count>> = Arc::default();
+        let count: Arc<Mutex<Tally>> = Arc::default();
         let uri = format!("/api/v1/namespaces/{namespace}/services/{service}:80/proxy/");
         let shared_count = count.clone();
         let task = tokio::spawn(async move {
@@ -116,11 +88,11 @@ impl Proxied {
 
     async fn wait_for_responses(&self) -> anyhow::Result<()> {
         let first_responses = async {
-            while self.count.lock().tally.answered < u64::from(RATE) {
+            while self.count.lock().answered < u64::from(RATE) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             // Failures before the first responses are unrelated to the drain.
-            self.count.lock().tally = Tally::default();
+            *self.count.lock() = Tally::default();
         };
         tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, first_responses)
             .await
@@ -129,28 +101,16 @@ impl Proxied {
 
     fn stop(self) -> Tally {
         self.task.abort();
-        let mut count = self.count.lock();
-        count.update_longest_gap();
-        count.tally
+        *self.count.lock()
     }
 }
 
-impl Count {
+impl Tally {
     fn record(&mut self, succeeded: bool) {
         if succeeded {
-            self.tally.answered += 1;
-            self.update_longest_gap();
-            self.last_success = Some(Instant::now());
+            self.answered += 1;
         } else {
-            self.tally.failed += 1;
+            self.failed += 1;
         }
-    }
-
-    fn update_longest_gap(&mut self) {
-        let gap = self
-            .last_success
-            .map(|last| last.elapsed())
-            .unwrap_or_default();
-        self.tally.longest_gap = self.tally.longest_gap.max(gap);
     }
 }

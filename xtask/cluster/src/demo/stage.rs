@@ -2,22 +2,24 @@
 //! and Helm. They differ in how pods run and how requests reach them.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, bail, ensure};
+use belay_e2e::node_agent::WEB_IMAGE;
 use belay_e2e::tools::{Running, Tool};
-use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload, eventually};
-use k8s_openapi::api::apps::v1::Deployment;
+use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, eventually};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::runtime::Runtime;
 
+use super::DemoArgs;
 use super::requests::{Proxied, RATE, Requests};
-use super::{DemoArgs, WORKLOAD};
+use super::shop::{self, CRON_JOB, DEPLOYMENT, State};
 use crate::tools::{self, BELAY_NAMESPACE, Tools};
-use crate::web::{self, AVAILABLE_WITHIN, STARTS_IN};
+use crate::web::{self, AVAILABLE_WITHIN};
 
 /// The label that applies the default policy to one namespace.
 const PROTECT: &str = "belay.dev/protect=true";
@@ -38,32 +40,12 @@ enum ClusterKind {
     Existing {
         runtime: Runtime,
         image: Option<String>,
-        web_image: String,
-        web_port: u16,
+        web_image: Option<String>,
     },
 }
 
-/// The state of the demo's workload at one moment.
-pub(super) struct WorkloadState {
-    pub(super) pods: Vec<PodInfo>,
-    pub(super) holds: Vec<Value>,
-}
-
-impl WorkloadState {
-    /// Returns whether exactly one pod exists, it is ready, and all holds are completed.
-    pub(super) fn is_settled(&self) -> bool {
-        let completed = self
-            .holds
-            .iter()
-            .all(|hold| hold["status"]["phase"] == "Completed");
-        completed
-            && self.pods.len() == 1
-            && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
-    }
-}
-
 impl Environment {
-    /// Starts or connects to the cluster, and creates the demo's namespace.
+    /// Starts or connects to the cluster.
     pub(super) fn set_up(args: &DemoArgs) -> anyhow::Result<Self> {
         match &args.kubeconfig {
             None => Self::start_local(),
@@ -79,7 +61,7 @@ impl Environment {
         let cluster = Cluster::start(Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
-            // Without taints, the nodes also run the quick start's example.
+            // The example's pods tolerate no taint.
             namespace
                 .nodes_with(2, &json!({"spec": {"taints": []}}))
                 .await?;
@@ -116,20 +98,13 @@ impl Environment {
             runtime,
             image: args.image.clone(),
             web_image: args.web_image.clone(),
-            web_port: args.web_port,
         };
-        let environment = Self {
+        Ok(Self {
             namespace,
             client,
             tools,
             kind,
-        };
-        environment.block_on(async {
-            environment
-                .apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": environment.namespace}}))
-                .await
-        })?;
-        Ok(environment)
+        })
     }
 
     pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
@@ -144,60 +119,62 @@ impl Environment {
     }
 
     fn kubectl(&self, args: &[&str]) -> Tool {
+        let args = [args, &["--namespace", &self.namespace]].concat();
         match &self.kind {
             ClusterKind::Local { cluster, .. } => cluster.kubectl(args),
-            ClusterKind::Existing { .. } => self.tools.kubectl(args),
+            ClusterKind::Existing { .. } => self.tools.kubectl(&args),
         }
     }
 
-    async fn apply(&self, object: &Value) -> anyhow::Result<()> {
-        self.kubectl(&["--namespace", &self.namespace, "apply", "-f", "-"])
-            .stdin(&object.to_string())
+    /// Creates the example, and waits until it is ready.
+    pub(super) async fn create_example(&self) -> anyhow::Result<()> {
+        println!("Creating docs/examples/shop.yaml, which has no hooks or PodDisruptionBudgets.");
+        let image = match &self.kind {
+            ClusterKind::Local { .. } => Some(WEB_IMAGE),
+            ClusterKind::Existing { web_image, .. } => web_image.as_deref(),
+        };
+        self.kubectl(&["apply", "-f", "-"])
+            .stdin(&shop::manifest(&self.namespace, image)?.to_string())
             .ok()
+            .await?;
+        self.wait_for("the example to be ready", State::is_settled)
             .await
             .map(drop)
     }
 
-    /// Creates the Deployment and its Service, and waits until the Deployment is available.
-    pub(super) async fn create_workload(&self) -> anyhow::Result<()> {
-        println!(
-            "Creating a single-replica Deployment without hooks or annotations. Its pod is ready after {STARTS_IN} s."
-        );
-        match &self.kind {
-            ClusterKind::Local { namespace, .. } => {
-                let startup_time = Duration::from_secs(u64::from(STARTS_IN));
-                let web = namespace
-                    .web(WORKLOAD)
-                    .ready_after(startup_time)
-                    .create()
-                    .await?;
-                web.available(AVAILABLE_WITHIN).await?;
-            }
-            ClusterKind::Existing {
-                web_image,
-                web_port,
-                ..
-            } => {
-                self.apply(&web::manifest(WORKLOAD, web_image, *web_port, false))
-                    .await?;
-                let deployments: Api<Deployment> =
-                    Api::namespaced(self.client.clone(), &self.namespace);
-                eventually(
-                    "the web server to be available",
-                    AVAILABLE_WITHIN,
-                    async || {
-                        let status = deployments.get(WORKLOAD).await?.status.unwrap_or_default();
-                        ensure!(
-                            status.available_replicas == Some(1),
-                            "its status is {status:?}"
-                        );
-                        Ok(())
-                    },
-                )
-                .await?;
-            }
-        }
-        Ok(())
+    /// Creates a Job, and returns the state in which it runs.
+    pub(super) async fn start_job(&self, name: &str) -> anyhow::Result<State> {
+        let template = format!("--from=cronjob/{CRON_JOB}");
+        self.kubectl(&["create", "job", name, &template])
+            .ok()
+            .await?;
+        self.wait_for("the Job to run", State::has_running_job)
+            .await
+    }
+
+    /// Waits for a Job's result.
+    pub(super) async fn is_job_complete(&self, name: &str) -> anyhow::Result<bool> {
+        let jobs: Api<Job> = Api::namespaced(self.client.clone(), &self.namespace);
+        eventually("the Job's result", AVAILABLE_WITHIN, async || {
+            let status = jobs.get(name).await?.status.unwrap_or_default();
+            let has_ended = status.succeeded.is_some() || status.failed.is_some();
+            ensure!(has_ended, "its status is {status:?}");
+            Ok(status.succeeded.is_some())
+        })
+        .await
+    }
+
+    async fn wait_for(&self, what: &str, condition: fn(&State) -> bool) -> anyhow::Result<State> {
+        eventually(what, AVAILABLE_WITHIN, async || {
+            let state = self.observe().await?;
+            ensure!(
+                condition(&state),
+                "check the pods in namespace {}",
+                self.namespace
+            );
+            Ok(state)
+        })
+        .await
     }
 
     /// Installs Belay with Helm, unless the user's cluster has it.
@@ -253,53 +230,36 @@ impl Environment {
         self.install_belay().await
     }
 
-    /// Returns the Deployment's ready pod.
-    pub(super) async fn ready_pod(&self) -> anyhow::Result<PodInfo> {
-        let state = self.observe().await?;
-        let mut serving = state
-            .pods
-            .into_iter()
-            .filter(|pod| pod.ready && !pod.terminating);
-        serving.next().context("the Deployment has no ready pod")
-    }
-
     pub(super) async fn requests(&self) -> anyhow::Result<Requests> {
         Ok(match &self.kind {
             ClusterKind::Local { namespace, .. } => {
-                Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?)
+                Requests::Endpoints(namespace.load(DEPLOYMENT, RATE).await?)
             }
             ClusterKind::Existing { .. } => Requests::Proxy(Proxied::start(
                 self.client.clone(),
                 &self.namespace,
-                WORKLOAD,
+                DEPLOYMENT,
             )),
         })
     }
 
+    /// Starts a drain that evicts only the example's pods.
     pub(super) async fn kubectl_drain(&self, node: &str) -> anyhow::Result<Running> {
-        self.kubectl(&self.drain_args(node)).start().await
+        let selector = format!("--pod-selector=example={}", self.namespace);
+        self.kubectl(&["drain", node, &selector]).start().await
     }
 
-    /// Returns the arguments of a `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
-    fn drain_args<'a>(&self, node: &'a str) -> Vec<&'a str> {
-        let mut args = vec![
-            "drain",
-            node,
-            "--ignore-daemonsets",
-            "--delete-emptydir-data",
-        ];
-        if !self.is_local() {
-            args.push("--pod-selector=app=web");
-        }
-        args
+    /// Returns kubectl's table of the holds.
+    pub(super) async fn records(&self) -> anyhow::Result<String> {
+        self.kubectl(&["get", "evictionholds"]).ok().await
     }
 
     pub(super) async fn uncordon(&self, node: &str) -> anyhow::Result<()> {
         self.kubectl(&["uncordon", node]).ok().await.map(drop)
     }
 
-    /// Reads the current state of the workload.
-    pub(super) async fn observe(&self) -> anyhow::Result<WorkloadState> {
+    /// Reads the current state of the example.
+    pub(super) async fn observe(&self) -> anyhow::Result<State> {
         // Holds are read first, so that a release is never reported before the pod change that caused it.
         let hold_api = web::belay_api(
             &self.client,
@@ -317,23 +277,11 @@ impl Environment {
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        let pods = match &self.kind {
-            ClusterKind::Local { namespace, .. } => {
-                Workload::named(namespace, WORKLOAD).pods().await?
-            }
-            ClusterKind::Existing { .. } => {
-                let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-                let mut pods: Vec<_> = api
-                    .list(&ListParams::default())
-                    .await?
-                    .into_iter()
-                    .map(PodInfo::from)
-                    .collect();
-                pods.sort_by(|a, b| a.name.cmp(&b.name));
-                pods
-            }
-        };
-        Ok(WorkloadState { pods, holds })
+
+        let pod_api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
+        let pods = pod_api.list(&ListParams::default()).await?;
+        let pods = pods.into_iter().map(PodInfo::from).collect();
+        Ok(State { pods, holds })
     }
 
     /// Prints how to use the cluster, and waits for Ctrl-C.
@@ -348,13 +296,11 @@ impl Environment {
             println!("  export PATH={}:\"$PATH\"", directories.join(":"));
         }
 
-        let node = self
-            .block_on(self.ready_pod())
-            .map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
-        println!("\nThen follow docs/getting-started/quickstart.md, or repeat the drain:\n");
-        println!("  kubectl {}", self.drain_args(&node).join(" "));
+        println!(
+            "\nThen try these commands, or steps 1, 4 and 5 of docs/getting-started/quickstart.md:\n"
+        );
         println!("  kubectl get evictionholds --all-namespaces --output wide");
-        println!("  kubectl uncordon {node}\n");
+        println!("  belay explain workloads --all-namespaces\n");
         println!("Press Ctrl-C to stop.");
         if let Err(error) = self.block_on(tokio::signal::ctrl_c()) {
             println!("cannot wait for Ctrl-C: {error}");
