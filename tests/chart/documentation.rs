@@ -17,6 +17,24 @@ Defaults are in parentheses. A null value selects the default. For `resources`, 
 `topologySpreadConstraints`, the security contexts, `dashboard.labels` and their nested keys, null means none.
 ";
 
+/// The values that the README's installation may need. They come first, instead of in their sections.
+const FIRST: &[&str] = &[
+    "evictionHold.defaultPolicy.enabled",
+    "evictionHold.defaultPolicy.exclude",
+    "evictionHold.defaultPolicy.jobWait",
+    "evictionHold.defaultPolicy.readinessDeadlineSeconds",
+    "evictionHold.defaultPolicy.preStopSeconds",
+    "evictionHold.excludedNamespaces",
+    "image.registry",
+    "image.repository",
+    "imagePullSecrets",
+    "tolerations",
+    "webhook.port",
+    "webhook.hostNetwork",
+    "podMonitor.enabled",
+    "prometheusRule.enabled",
+];
+
 /// The first value and the heading of each section of the page.
 const SECTIONS: &[(&str, &str)] = &[
     ("nameOverride", "General"),
@@ -97,40 +115,51 @@ pub(crate) fn rows() -> Vec<Row> {
     rows
 }
 
-/// Renders the page. Values with the same default and description share an item, as most pod settings do.
 fn render_page(rows: &[Row]) -> String {
-    for (path, _) in SECTIONS {
-        assert!(
-            rows.iter().any(|row| row.path == *path),
-            "{path} is not in values.yaml"
-        );
-    }
-    let mut page = PAGE_HEADER.to_owned();
+    let find = |path: &str| {
+        let row = rows.iter().find(|row| row.path == path);
+        row.unwrap_or_else(|| panic!("{path} is not in values.yaml"))
+    };
+    let sections: Vec<_> = SECTIONS
+        .iter()
+        .map(|(first, heading)| (&find(first).path, heading))
+        .collect();
+
+    let mut page = format!("{PAGE_HEADER}\n## The default installation\n\n");
+    page.extend(
+        FIRST
+            .iter()
+            .filter_map(|path| render_item(find(path), rows)),
+    );
     for row in rows {
-        if let Some((_, heading)) = SECTIONS.iter().find(|(first, _)| *first == row.path) {
+        if let Some((_, heading)) = sections.iter().find(|(first, _)| **first == row.path) {
             let _ = writeln!(page, "\n## {heading}\n");
         }
-        let alike = rows
-            .iter()
-            .filter(|other| other.default == row.default && other.description == row.description);
-        let names: Vec<_> = alike.map(|other| other.path.as_str()).collect();
-        if names[0] != row.path {
-            continue;
+        if !FIRST.contains(&row.path.as_str()) {
+            page.extend(render_item(row, rows));
         }
-        let json = row.default.to_string();
-        let default = if json.len() > 60 {
-            "see values.yaml".to_owned()
-        } else {
-            format!("`{json}`")
-        };
-        let _ = writeln!(
-            page,
-            "- `{}` ({default}): {}",
-            names.join("`, `"),
-            row.description
-        );
     }
     page
+}
+
+/// Values with the same default and description share the item of the first one, as most pod settings do.
+fn render_item(row: &Row, rows: &[Row]) -> Option<String> {
+    let alike = rows
+        .iter()
+        .filter(|other| other.default == row.default && other.description == row.description);
+    let names: Vec<_> = alike.map(|other| other.path.as_str()).collect();
+    if names[0] != row.path {
+        return None;
+    }
+
+    let json = row.default.to_string();
+    let default = if json.len() > 60 {
+        "see values.yaml".to_owned()
+    } else {
+        format!("`{json}`")
+    };
+    let names = names.join("`, `");
+    Some(format!("- `{names}` ({default}): {}\n", row.description))
 }
 
 #[test]

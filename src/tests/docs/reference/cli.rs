@@ -8,7 +8,8 @@ use super::{assert_page, code_list, escape, list_item};
 const INTRODUCTION: &str = "\
 `belay COMMAND --help` also has examples, and the details and remaining defaults of these flags. A flag takes precedence
 over the environment variable in its parentheses. See also the [exit codes](output.md#output-and-exit-codes), the
-[input formats](input.md) and the [cluster connection](connection.md).";
+[input formats](input.md) and the [cluster connection](connection.md). Only the chart runs `belay webhook` and
+`belay controller`, so this page omits them.";
 
 /// Restores the final period, which clap removes from a doc comment that has only one paragraph.
 fn sentence(help: &impl std::fmt::Display) -> String {
@@ -85,7 +86,7 @@ fn page_is_up_to_date() {
     root.build();
     let commands: Vec<&Command> = root
         .get_subcommands()
-        .filter(|command| command.get_name() != "help")
+        .filter(|command| !["help", "webhook", "controller"].contains(&command.get_name()))
         .collect();
     let users = |item: &String| -> Vec<&str> {
         commands

@@ -5,10 +5,11 @@ use serde_json::Value;
 use super::{assert_page, code_list, list_item, one_line};
 
 const INTRODUCTION: &str = "\
-Belay's kinds are in `belay.dev/v1alpha1`. This page describes the HandoverPolicy's `spec` in full, and summarizes the
-fields that Belay writes. `kubectl explain` shows the type and full description of every field, including nested fields:
+Belay's kinds are in `belay.dev/v1alpha1`. You write only the HandoverPolicy's `spec`, which this page describes. Belay writes the
+rest, and `kubectl explain` describes each of those fields:
 
 ```sh
+kubectl explain evictionhold.status
 kubectl explain consolidationplan.status.target.steps
 ```
 
@@ -35,8 +36,8 @@ fn type_name(schema: &Value) -> String {
     }
 }
 
-/// Describes each field below `path` in full, including nested fields other than those of a label selector.
-fn full_items(path: &str, schema: &Value) -> Vec<String> {
+/// Describes each field below `path`, including nested fields other than those of a label selector.
+fn items(path: &str, schema: &Value) -> Vec<String> {
     let mut items = Vec::new();
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let is_required = schema["required"]
@@ -60,29 +61,8 @@ fn full_items(path: &str, schema: &Value) -> Vec<String> {
                 &format!("{}{default}", type_name(field)),
                 &description(field),
             ));
-            items.extend(full_items(&field_path, field));
+            items.extend(self::items(&field_path, field));
         }
-    }
-    items
-}
-
-/// Describes each field directly below `path` in one sentence, optionally with the names of its own fields.
-fn summary_items(path: &str, schema: &Value, lists_children: bool) -> Vec<String> {
-    let mut items = Vec::new();
-    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-        let children = field["properties"].as_object().filter(|_| lists_children);
-        let details = code_list(children.into_iter().flat_map(serde_json::Map::keys));
-        let text = description(field);
-        // The first sentence of these fields is misleading without the second.
-        let needs_second = matches!(
-            (path, name.as_str()),
-            ("spec", "deadline") | ("status", "reason" | "refused")
-        );
-        let summary: String = text
-            .split_inclusive(". ")
-            .take(1 + usize::from(needs_second))
-            .collect();
-        items.push(list_item(&format!("{path}.{name}"), &details, &summary));
     }
     items
 }
@@ -94,14 +74,6 @@ fn page_is_up_to_date() {
         let kind = crd.spec.names.kind.as_str();
         let schema =
             serde_json::to_value(&crd.spec.versions[0].schema).unwrap()["openAPIV3Schema"].take();
-        let items = ["spec", "status"].map(|part| match (kind, part) {
-            ("HandoverPolicy", "spec") => full_items(part, &schema["properties"][part]),
-            _ => summary_items(
-                part,
-                &schema["properties"][part],
-                kind != "ConsolidationPlan",
-            ),
-        });
         blocks.push(format!("## {kind}"));
         blocks.extend(
             description(&schema)
@@ -109,7 +81,9 @@ fn page_is_up_to_date() {
                 .next()
                 .map(one_line),
         );
-        blocks.push(items.concat().join("\n"));
+        if kind == "HandoverPolicy" {
+            blocks.push(items("spec", &schema["properties"]["spec"]).join("\n"));
+        }
     }
     assert_page("crds", "Custom resources", &blocks);
 }

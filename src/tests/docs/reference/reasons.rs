@@ -1,7 +1,10 @@
 //! Generates `docs/reference/reasons.md` and `docs/reference/schemas/reasons.json` from comments in the source.
 //!
-//! In the page's template, a paragraph `{{Title}}` stands for the list with that title (see [`lists`]). The schema has
-//! the reasons that the page omits, and that the other schemas declare as plain strings.
+//! In the page's template, a paragraph `{{Title}}` stands for the list with that title (see [`lists`]). A paragraph
+//! `{{Title: First, Second}}` takes these entries out of that list. The schema has the reasons that the page omits,
+//! and that the other schemas declare as plain strings.
+
+use std::collections::HashMap;
 
 use serde_json::{Value, json};
 
@@ -28,14 +31,28 @@ fn simulation_reasons() -> Vec<Entry> {
     lists::variants(invocation.split_once("\n}\n").unwrap().0)
 }
 
-/// Returns the entries that a paragraph of the template stands for, or `None` if it is ordinary text.
-fn expand(paragraph: &str) -> Option<Vec<Entry>> {
-    let title = paragraph.strip_prefix("{{")?.strip_suffix("}}")?;
-    Some(match title {
+fn list(title: &str) -> Vec<Entry> {
+    match title {
         "Forecast severities" => enum_variants(FORECAST_REPORT, "Severity"),
         "Forecast findings" => enum_variants(FORECAST_REPORT, "FindingReason"),
         _ => lists::entries(title),
-    })
+    }
+}
+
+/// Returns the entries that a placeholder stands for, and removes them from `remaining`.
+fn expand<'a>(placeholder: &'a str, remaining: &mut HashMap<&'a str, Vec<Entry>>) -> Vec<Entry> {
+    let (title, names) = placeholder.split_once(": ").unwrap_or((placeholder, ""));
+    let entries = remaining.entry(title).or_insert_with(|| list(title));
+    if names.is_empty() {
+        return std::mem::take(entries);
+    }
+
+    let mut selected = Vec::new();
+    for name in names.split(", ") {
+        let index = entries.iter().position(|entry| entry.name == name);
+        selected.push(entries.remove(index.unwrap_or_else(|| panic!("{title} lacks {name}"))));
+    }
+    selected
 }
 
 fn item(entry: &Entry) -> String {
@@ -58,12 +75,21 @@ fn definition(description: &str, entries: &[Entry]) -> Value {
 
 #[test]
 fn page_is_up_to_date() {
-    let paragraphs = TEMPLATE.trim_end().split("\n\n");
-    let blocks = paragraphs.map(|paragraph| match expand(paragraph) {
-        Some(entries) => entries.iter().map(item).collect::<Vec<_>>().join("\n"),
-        None => paragraph.to_owned(),
-    });
-    assert_page("reasons", "Reasons", &blocks.collect::<Vec<_>>());
+    let mut remaining = HashMap::new();
+    let mut blocks = Vec::new();
+    for paragraph in TEMPLATE.trim_end().split("\n\n") {
+        let placeholder = paragraph
+            .strip_prefix("{{")
+            .and_then(|rest| rest.strip_suffix("}}"));
+        blocks.push(match placeholder {
+            Some(placeholder) => {
+                let entries = expand(placeholder, &mut remaining);
+                entries.iter().map(item).collect::<Vec<_>>().join("\n")
+            }
+            None => paragraph.to_owned(),
+        });
+    }
+    assert_page("reasons", "Reasons", &blocks);
 }
 
 #[test]
