@@ -2,9 +2,9 @@ apiVersion: v2
 name: belay
 description: A Kubernetes admission webhook and controller that makes node drains safe.
 type: application
-version: 0.8.0
+version: 0.9.0
 # The image tag that this chart was tested with.
-appVersion: 0.8.0
+appVersion: 0.9.0
 # The oldest Kubernetes version against whose schemas the objects are checked. The chart was run on 1.34 and 1.37.
 kubeVersion: ">=1.33.0-0"
 keywords:
@@ -24,7 +24,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Basic Install
   artifacthub.io/images: |
     - name: belay
-      image: belay-dev/belay:0.8.0
+      image: belay-dev/belay:0.9.0
   artifacthub.io/crds: |
     - kind: HandoverPolicy
       version: v1alpha1
@@ -53,11 +53,13 @@ annotations:
           name: web
         handover: Auto
   artifacthub.io/changes: |
-    - kind: changed
-      description: One value protects a cluster. The default policy keeps each Deployment's last pod during a drain.
     - kind: added
-      description: New pods of protected workloads get a preStop sleep.
+      description: The default policy lets running jobs finish, and keeps a StatefulSet's majority.
+    - kind: added
+      description: A drain leaves a record of each workload that went down and each job that was killed.
     - kind: changed
-      description: Auto is the default handover method.
-    - kind: fixed
-      description: A data store or a single replica with a writable volume is not handed over without an opt-in.
+      description: The default policy changes no pod outside a drain, and adds no preStop sleep.
+    - kind: changed
+      description: The defaults cover GKE, AKS, OpenShift and Argo CD.
+    - kind: removed
+      description: The EvictionRequest responder is removed.

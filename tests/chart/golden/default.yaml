@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   scopeSelector:
     matchExpressions:
@@ -30,9 +30,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -47,9 +47,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -63,9 +63,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 data:
   config.yaml: |
     evictionHold:
@@ -133,9 +133,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 rules:
   # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
@@ -252,9 +252,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 ---
 # Source: belay/templates/user-roles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -265,9 +265,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -285,9 +285,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -306,9 +306,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 rules:
   # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
@@ -391,9 +391,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -413,9 +413,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -436,9 +436,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 rules:
   # Creates and renews the CA.
   - apiGroups: [""]
@@ -473,9 +473,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 rules:
   # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
@@ -494,9 +494,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -517,9 +517,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -540,9 +540,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   type: ClusterIP
   selector:
@@ -567,9 +567,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   type: ClusterIP
   selector:
@@ -595,9 +595,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   type: ClusterIP
   selector:
@@ -623,9 +623,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -651,8 +651,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: belay-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: belay-0.9.0
     spec:
       serviceAccountName: belay-controller
       automountServiceAccountToken: true
@@ -690,7 +690,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "images.example.com/belay-dev/belay:0.8.0"
+          image: "images.example.com/belay-dev/belay:0.9.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -779,9 +779,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -807,8 +807,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: belay-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: belay-0.9.0
     spec:
       serviceAccountName: belay-webhook
       automountServiceAccountToken: true
@@ -846,7 +846,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "images.example.com/belay-dev/belay:0.8.0"
+          image: "images.example.com/belay-dev/belay:0.9.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -934,9 +934,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     admissions.enforcer/disabled: "true"
 webhooks:
@@ -991,9 +991,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     admissions.enforcer/disabled: "true"
 webhooks:
@@ -1173,9 +1173,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1202,9 +1202,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1515,9 +1515,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1628,9 +1628,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   policyName: belay-detached
   validationActions: [Deny]
@@ -1644,9 +1644,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   policyName: belay-limits
   validationActions: [Deny]
@@ -1660,9 +1660,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
 spec:
   policyName: belay-warnings
   validationActions: [Warn]
@@ -1678,9 +1678,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-10"
@@ -1698,9 +1698,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-10"
@@ -1720,9 +1720,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "100"
@@ -1741,9 +1741,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1802,9 +1802,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1830,9 +1830,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1856,9 +1856,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1884,9 +1884,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1914,9 +1914,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1940,9 +1940,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1967,9 +1967,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1988,7 +1988,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-5e647826
+  name: belay-probe-8cb2602d
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1996,8 +1996,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: belay
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: 0.8.0
-    helm.sh/chart: belay-0.8.0
+    app.kubernetes.io/version: 0.9.0
+    helm.sh/chart: belay-0.9.0
     sidecar.istio.io/inject: "false"
   annotations:
     helm.sh/hook: test
@@ -2018,7 +2018,7 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "images.example.com/belay-dev/belay:0.8.0"
+      image: "images.example.com/belay-dev/belay:0.9.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
@@ -2052,16 +2052,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-32f99bb8
+  name: belay-cleanup-0456f61f
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
@@ -2079,8 +2079,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: belay-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: belay-0.9.0
         sidecar.istio.io/inject: "false"
       annotations:
         linkerd.io/inject: disabled
@@ -2098,7 +2098,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "images.example.com/belay-dev/belay:0.8.0"
+          image: "images.example.com/belay-dev/belay:0.9.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -2137,16 +2137,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-25e7d089
+  name: belay-leftovers-f32bc5e0
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
@@ -2165,8 +2165,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: belay-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: belay-0.9.0
         sidecar.istio.io/inject: "false"
       annotations:
         linkerd.io/inject: disabled
@@ -2184,7 +2184,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "images.example.com/belay-dev/belay:0.8.0"
+          image: "images.example.com/belay-dev/belay:0.9.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -2220,16 +2220,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-startup-check-bc2ed39c
+  name: belay-startup-check-352db709
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.8.0
+    helm.sh/chart: belay-0.9.0
   annotations:
     helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-weight: "10"
@@ -2253,8 +2253,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.8.0
-        helm.sh/chart: belay-0.8.0
+        app.kubernetes.io/version: 0.9.0
+        helm.sh/chart: belay-0.9.0
         sidecar.istio.io/inject: "false"
       annotations:
         linkerd.io/inject: disabled
@@ -2272,7 +2272,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: probe
-          image: "images.example.com/belay-dev/belay:0.8.0"
+          image: "images.example.com/belay-dev/belay:0.9.0"
           imagePullPolicy: IfNotPresent
           args:
             - probe
