@@ -87,7 +87,7 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
         without_belay.requests.failed > 0
             && !without_belay.is_job_complete
             && !without_belay.kept_majority(),
-        "the drain without Belay lost too little for a comparison; check that the example's pods shared a node"
+        "the drain without Belay lost too little for a comparison"
     );
     ensure!(
         with_belay.requests.failed == 0 && with_belay.is_job_complete && with_belay.kept_majority(),
@@ -114,6 +114,14 @@ async fn run_drain(environment: &Environment, job: &str) -> anyhow::Result<Outco
     let pod = state
         .serving_pod()
         .context("the Deployment has no ready pod")?;
+    ensure!(
+        state
+            .pods
+            .iter()
+            .all(|other| !other.ready || other.node == pod.node),
+        "the example's pods are not all on node {}; run the demo again, on nodes with spare capacity",
+        pod.node
+    );
 
     let mut narrator = Narrator::start(&state, &pod.node);
     let drain = environment.kubectl_drain(&pod.node).await?;

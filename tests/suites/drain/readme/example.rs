@@ -27,7 +27,7 @@ fn quick_start_loses_its_job_only_without_belay() {
         let values = json!({"evictionHold": {"defaultPolicy": {"enabled": true}}});
         cluster.install_belay(values).await?;
 
-        let drain = block("kubectl create job -n belay-shop with-belay")?;
+        let drain = block("kubectl rollout status")?;
         let output = run(cluster, &format!("{{ {drain} }} 2>&1")).await?;
         for text in ["denied the request: belay: holding checkout-", " drained"] {
             ensure!(output.contains(text), "{output}");

@@ -7,7 +7,8 @@
 //!
 //! # Held evictions
 //!
-//! - `PodBusy`: The pod is running a job, or waits for a recovery. `belay explain pod` shows which expression matched.
+//! - `PodBusy`: The pod is running a job, or waits for another member to recover. Wait for the job or cancel it, or check
+//!   that member. For a busy rule, `belay explain pod` shows which expression matched.
 //!   The message includes the kubelet's reason if the pod's containers have not started.
 //! - `PodStarting`: The pod's state is `Starting`, or Belay has not seen its owner yet. No action is needed.
 //! - `PodStateUnknown`: An expression of the busy rule failed, or the pod's owner is missing or cannot be read, and the
